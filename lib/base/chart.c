@@ -66,33 +66,49 @@ static void fit(struct plot *p)
 {
     const struct chart *c = p->chart;
     double low = INFINITY, high = 1;
-    for (const struct chart_line *line = c->lines; line < c->lines + c->line_count; line++)
-        for (size_t i = 0; i < line->count; i++)
-            if (is_drawn(c, line->points[i])) {
-                low = fmin(low, scaled(c, line->points[i].y));
-                high = fmax(high, scaled(c, line->points[i].y));
-            }
+    for (unsigned k = 0; k < c->line_count; k++)
+        for (size_t i = 0; i < c->lines[k].count; i++) {
+            const struct chart_point point = c->lines[k].points[i];
+            if (!is_drawn(c, point))
+                continue;
+            low = fmin(low, scaled(c, c->ranges[k] ? c->ranges[k][i].low : point.y));
+            high = fmax(high, scaled(c, c->ranges[k] ? c->ranges[k][i].high : point.y));
+        }
     p->low = c->y == CHART_RATE ? 0 : floor(fmin(low, high));
     p->step = c->y == CHART_RATE ? round_step(fmax(high / Y_STEPS, 1)) : 1;
     p->steps = (int)fmax(ceil((high - p->low) / p->step), 1);
 }
 
-static void put_y_axis(const struct plot *p)
+static void put_amount(FILE *out, enum chart_y kind, double value)
 {
     static const char *const units[][3] = {[CHART_RATE] = {"/s", "k/s", "M/s"},
                                            [CHART_MICROSECONDS] = {" µs", " ms", " s"}};
+    int thousands = (value >= 1e3) + (value >= 1e6);
+    fprintf(out, "%g%s", value / pow(1e3, thousands), units[kind][thousands]);
+}
+
+static void put_y_axis(const struct plot *p)
+{
     for (int i = 0; i <= p->steps; i++) {
-        double y = p->chart->y == CHART_RATE ? i * p->step : pow(10, p->low + i);
-        int thousands = (y >= 1e3) + (y >= 1e6);
-        fprintf(p->out, "<div class=\"y\" style=\"bottom:%.2f%%\"><span>%g%s</span></div>\n",
-                100.0 * i / p->steps, y / pow(1e3, thousands), units[p->chart->y][thousands]);
+        fprintf(p->out, "<div class=\"y\" style=\"bottom:%.2f%%\"><span>", 100.0 * i / p->steps);
+        put_amount(p->out, p->chart->y,
+                   p->chart->y == CHART_RATE ? i * p->step : pow(10, p->low + i));
+        fputs("</span></div>\n", p->out);
     }
+}
+
+static double x_step(const struct chart *c)
+{
+    double least = (c->x_to - c->x_from) / X_STEPS;
+    if (c->x == CHART_SECONDS)
+        return clock_step(least);
+    return c->x == CHART_PER_SECOND ? round_step(least) : 1;
 }
 
 /* On a narrow screen, the style sheet hides the minor ticks. */
 static void put_x_axis(FILE *out, const struct chart *c)
 {
-    double step = c->x == CHART_NINES ? 1 : clock_step((c->x_to - c->x_from) / X_STEPS);
+    double step = x_step(c);
     long first = lround(ceil(c->x_from / step)), last = lround(floor(c->x_to / step + 1e-9));
     for (long i = first; i <= last; i++) {
         double x = (double)i * step;
@@ -100,6 +116,10 @@ static void put_x_axis(FILE *out, const struct chart *c)
                 last - first > X_STEPS / 2 && i % 2 ? " minor" : "", left_of(c, x));
         if (c->x == CHART_NINES)
             fprintf(out, "%g%%", 100 * (1 - pow(10, -x)));
+        else if (c->x == CHART_DOUBLINGS)
+            fprintf(out, "%g", exp2(x));
+        else if (c->x == CHART_PER_SECOND)
+            put_amount(out, CHART_RATE, x);
         else if (step >= 3600)
             fprintf(out, "%g h", x / 3600);
         else if (step >= 60)
@@ -148,6 +168,29 @@ static void put_line(const struct plot *p, unsigned which)
         while (i < line->count && is_drawn(p->chart, line->points[i]))
             i = put_column(p, line, i);
         fputs("\"/>\n", p->out);
+    }
+}
+
+static void put_stroke(const struct plot *p, unsigned which, const char *kind, double x,
+                       struct chart_range range)
+{
+    fprintf(p->out, "<polyline class=\"c%u %s\" points=\"", which, kind);
+    put_point(p, (struct chart_point){x, range.low});
+    put_point(p, (struct chart_point){x, range.high});
+    fputs("\"/>\n", p->out);
+}
+
+static void put_measurements(const struct plot *p, unsigned which)
+{
+    const struct chart_line *line = &p->chart->lines[which];
+    fprintf(p->out, "<polyline class=\"c%u\" points=\"", which);
+    for (size_t i = 0; i < line->count; i++)
+        put_point(p, line->points[i]);
+    fputs("\"/>\n", p->out);
+    for (size_t i = 0; i < line->count; i++) {
+        const struct chart_point point = line->points[i];
+        put_stroke(p, which, "range", point.x, p->chart->ranges[which][i]);
+        put_stroke(p, which, "alone", point.x, (struct chart_range){point.y, point.y});
     }
 }
 
@@ -228,8 +271,15 @@ void chart_put(FILE *out, const struct chart *c)
     put_x_axis(out, c);
     fputs("<svg viewBox=\"0 0 100 100\" preserveAspectRatio=\"none\">\n", out);
     for (unsigned i = 0; i < c->line_count; i++)
-        put_line(&p, i);
+        (c->ranges[i] ? put_measurements : put_line)(&p, i);
     fputs("</svg></div>\n", out);
     put_lanes(out, c);
     fputs("</figure>\n", out);
+}
+
+void chart_section(FILE *out, const struct chart *c)
+{
+    html_between(out, "<section><h2>", c->title, "</h2>\n");
+    chart_put(out, c);
+    fputs("</section>\n", out);
 }

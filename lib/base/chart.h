@@ -10,16 +10,25 @@
 
 enum { CHART_LINES = HTML_COLOURS };
 
-enum chart_x { CHART_SECONDS, CHART_NINES /* percentiles: 1 is 90 %, 2 is 99 %, … */ };
+enum chart_x {
+    CHART_SECONDS,
+    CHART_NINES,     /* percentiles: 1 is 90 %, 2 is 99 %, … */
+    CHART_DOUBLINGS, /* counts: 0 is 1, 1 is 2, 2 is 4, … */
+    CHART_PER_SECOND,
+};
 enum chart_y { CHART_RATE, CHART_MICROSECONDS /* logarithmic */ };
 
 struct chart_point {
     double x, y; /* a y of NAN means unknown, and leaves a gap in the curve */
 };
 
+struct chart_range {
+    double low, high; /* values of y */
+};
+
 struct chart_line {
     const char *name;
-    const struct chart_point *points; /* sorted by x */
+    const struct chart_point *points; /* sorted by x, unless the line has ranges */
     size_t count;
 };
 
@@ -40,6 +49,10 @@ struct chart {
     double x_from, x_to; /* x_from < x_to */
     struct chart_line lines[CHART_LINES];
     unsigned line_count;
+    /* If a line has ranges, one for each point, its points are separate measurements. They are
+     * marked, get a bar over their range, and are joined in the given order. All must be known and
+     * within the chart. */
+    const struct chart_range *ranges[CHART_LINES];
     const struct chart_span *spans;
     size_t span_count;
     const char *shade; /* the legend's text for shaded spans; NULL: none */
@@ -47,5 +60,6 @@ struct chart {
 
 const char *chart_style(void); /* returns the CSS for html_page.style */
 void chart_put(FILE *out, const struct chart *c);
+void chart_section(FILE *out, const struct chart *c); /* the chart under its title */
 
 #endif

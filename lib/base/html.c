@@ -78,16 +78,22 @@ FILE *html_draft_open(struct html_draft *d)
     return d->file;
 }
 
-void html_draft_put(struct html_draft *d, FILE *out)
+char *html_draft_close(struct html_draft *d)
 {
     ASSERT(fclose(d->file) == 0);
+    return d->text;
+}
+
+void html_draft_put(struct html_draft *d, FILE *out)
+{
+    html_draft_close(d);
     html_put_slice(out, slice_of(d->text, d->bytes));
     free(d->text);
 }
 
 int html_draft_append(struct html_draft *d, struct buf *out)
 {
-    ASSERT(fclose(d->file) == 0);
+    html_draft_close(d);
     int code = buf_append(out, d->text, d->bytes);
     free(d->text);
     return code;

@@ -43,6 +43,8 @@ struct html_draft {
 };
 
 FILE *html_draft_open(struct html_draft *d);
+/* Closes the draft and returns its text, which the caller frees with free. */
+char *html_draft_close(struct html_draft *d);
 /* Both functions close the draft. html_draft_put writes it to a page as escaped text.
  * html_draft_append appends it to `out` unchanged, or returns ERR_TOO_LARGE. */
 void html_draft_put(struct html_draft *d, FILE *out);
