@@ -11,8 +11,8 @@ static const char footer[] =
     "counter, watch and lock.\n"
     "Exit codes: 0 the measurement finished and every objective was met; 2 usage; 4 the\n"
     "cluster is unavailable, or no request was answered; 6 not authorised; 9 an objective\n"
-    "of --slo was violated; 10 an objective was inconclusive, or the load ended early; 70\n"
-    "internal error.\n";
+    "of --slo was violated, or compare --worse found a regression; 10 the result is\n"
+    "inconclusive, or the load ended early; 70 internal error.\n";
 
 int main(int argc, char **argv)
 {

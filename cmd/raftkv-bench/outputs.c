@@ -10,24 +10,27 @@
 #include "cmd/raftkv-bench/command.h"
 #include "lib/base/text_file.h"
 #include "lib/bench/text.h"
+#include "lib/client/auth_options.h"
 
 enum { PATH_BYTES = 4096 };
 
+const char *const outputs_formats[] = {"text", "json", nullptr};
+
 /* ---- before the load ---- */
 
-static int check_file(const char *option, const char *path)
+int outputs_check_file(const struct program_command *command, const char *option, const char *path)
 {
     if (path && text_file_is_pipe(path) && access(path, W_OK) == 0)
         return 0; /* opening and closing the pipe would give its reader an end of file */
     FILE *file = path ? fopen(path, "ae") : nullptr;
     if (path && !file)
-        return command_usage(&load_command, "--%s: %s: %s", option, path, strerror(errno));
+        return command_usage(command, "--%s: %s: %s", option, path, strerror(errno));
     if (file)
         fclose(file);
     return 0;
 }
 
-/* Must be called after check_file, which creates the report files. */
+/* Must be called after outputs_check_file, which creates the report files. */
 static int check_files_differ(const struct outputs *o)
 {
     const char *const names[] = {"key-file", "history", "csv", "hdr", "html"};
@@ -42,25 +45,52 @@ static int check_files_differ(const struct outputs *o)
 
 int outputs_check(const struct outputs *o)
 {
-    int status = check_file("csv", o->csv);
+    int status = outputs_check_file(&load_command, "csv", o->csv);
     if (status == 0)
-        status = check_file("hdr", o->hdr);
+        status = outputs_check_file(&load_command, "hdr", o->hdr);
     if (status == 0)
-        status = check_file("html", o->html);
+        status = outputs_check_file(&load_command, "html", o->html);
     return status == 0 ? check_files_differ(o) : status;
 }
 
 /* ---- progress and verdict ---- */
 
-void outputs_show(void *, const struct bench_progress *p)
+static void show(void *name, const struct bench_progress *p)
 {
     char p99[TEXT_LATENCY_BYTES];
     text_latency((double)p->p99_us, p99, sizeof(p99));
     fprintf(stderr,
-            "\r%s: %.0f s, %" PRIu64 " answered, %.0f/s, P99 %s, %" PRIu64 " errors, %" PRIu64
+            "\r%s%s%s: %.0f s, %" PRIu64 " answered, %.0f/s, P99 %s, %" PRIu64 " errors, %" PRIu64
             " unknown\x1b[K",
-            p->phase, p->elapsed_s, p->answered, p->answered_a_s, p99, p->failed, p->unknown);
+            name ? (const char *)name : "", name ? ", " : "", p->phase, p->elapsed_s, p->answered,
+            p->answered_a_s, p99, p->failed, p->unknown);
     fflush(stderr);
+}
+
+int outputs_measure(const struct bench_options *o, struct bench_report *report, struct err *err)
+{
+    struct bench_options shown = *o;
+    shown.show = isatty(STDERR_FILENO) ? show : nullptr;
+    int code = bench_execute(&shown, report, err);
+    if (shown.show)
+        fprintf(stderr, "\r\x1b[K");
+    if (report->tls_note[0])
+        fprintf(stderr, "raftkv-bench: %s\n", report->tls_note);
+    if (code == 0)
+        return EXIT_DONE;
+    auth_options_advise(code, err);
+    return command_failed(&load_command, err);
+}
+
+/* Returns true if the missing keys make the result inconclusive. YCSB's workloads are defined on
+ * existing records, and an objective for reads says nothing if there was nothing to read. */
+static bool explain_missed_keys(const struct bench_options *o, const struct slo_set *slo)
+{
+    const bool ycsb = bench_workload_is_ycsb(&o->workload);
+    if (!ycsb && bench_workload_creates_keys(&o->workload))
+        return false;
+    fprintf(stderr, "raftkv-bench: %s\n", report_missed_keys(o));
+    return ycsb || slo->count > 0;
 }
 
 static bool anything_answered(const struct bench_report *report)
@@ -79,7 +109,8 @@ static bool anything_forbidden(const struct bench_report *report)
     return false;
 }
 
-int outputs_judge(struct slo_set *slo, const struct bench_report *report)
+int outputs_judge(const struct bench_options *o, struct slo_set *slo,
+                  const struct bench_report *report)
 {
     enum slo_verdict verdict = slo_judge(slo, &report->stats, report->measured_us);
     if (report->preload_failed > 0)
@@ -87,13 +118,14 @@ int outputs_judge(struct slo_set *slo, const struct bench_report *report)
                 "raftkv-bench: %" PRIu64 " writes of the preload failed, so the load may have "
                 "run without their keys\n",
                 report->preload_failed);
+    const bool missed = report->keys_missed && explain_missed_keys(o, slo);
     if (verdict == SLO_VIOLATED)
         return EXIT_VIOLATED;
     if (report->why[0]) {
         fprintf(stderr, "raftkv-bench: %s\n", report->why);
         return EXIT_INCONCLUSIVE;
     }
-    if (verdict == SLO_INCONCLUSIVE)
+    if (verdict == SLO_INCONCLUSIVE || missed)
         return EXIT_INCONCLUSIVE;
     if (anything_answered(report))
         return report->preload_failed > 0 ? EXIT_INCONCLUSIVE : EXIT_DONE;
@@ -110,11 +142,11 @@ int outputs_judge(struct slo_set *slo, const struct bench_report *report)
 
 /* ---- reports ---- */
 
-static int write_failed(const char *path)
+static int write_failed(const struct program_command *command, const char *path)
 {
     struct err err;
     err_errno(&err, ERR_IO, errno, "%s", path);
-    return command_failed(&load_command, &err);
+    return command_failed(command, &err);
 }
 
 /* Opening a named pipe blocks until it has a reader, which may never come. SIGINT and SIGTERM,
@@ -128,28 +160,44 @@ static FILE *open_report(const char *path)
     return fopen(path, "we");
 }
 
+/* `file` is what open_report has returned. */
+static int close_report(const struct program_command *command, FILE *file, const char *path)
+{
+    if (!file)
+        return write_failed(command, path);
+    bool broken = ferror(file);
+    return fclose(file) != 0 || broken ? write_failed(command, path) : EXIT_DONE;
+}
+
 typedef void print(FILE *out, const struct bench_result *r);
 
 static int write_file(const char *path, print *what, const struct bench_result *r)
 {
-    FILE *file = path ? open_report(path) : nullptr;
     if (!path)
         return EXIT_DONE;
-    if (!file)
-        return write_failed(path);
-    what(file, r);
-    bool broken = ferror(file);
-    return fclose(file) != 0 || broken ? write_failed(path) : EXIT_DONE;
+    FILE *file = open_report(path);
+    if (file)
+        what(file, r);
+    return close_report(&load_command, file, path);
 }
 
 static int write_hdr(const char *path, const struct bench_result *r, unsigned op)
 {
     FILE *file = open_report(path);
-    if (!file)
-        return write_failed(path);
-    report_hdr(file, r, op);
-    bool broken = ferror(file);
-    return fclose(file) != 0 || broken ? write_failed(path) : EXIT_DONE;
+    if (file)
+        report_hdr(file, r, op);
+    return close_report(&load_command, file, path);
+}
+
+int outputs_write_study(const struct program_command *command, const char *path,
+                        const struct compare *c, const char *title, const char *text)
+{
+    if (!path)
+        return EXIT_DONE;
+    FILE *file = open_report(path);
+    if (file)
+        compare_html(file, c, title, text);
+    return close_report(command, file, path);
 }
 
 /* Writes the histogram of all operations to FILE, and that of each operation to FILE.OP. */
@@ -162,7 +210,7 @@ static int write_hdrs(const char *hdr_path, const struct bench_result *r)
             continue;
         if (snprintf(path, sizeof(path), "%s.%s", hdr_path, bench_stats_op_name(op)) >=
             (int)sizeof(path))
-            errno = ENAMETOOLONG, status = write_failed(hdr_path);
+            errno = ENAMETOOLONG, status = write_failed(&load_command, hdr_path);
         else
             status = write_hdr(path, r, op);
     }

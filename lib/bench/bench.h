@@ -48,12 +48,16 @@ struct bench_options {
     const char *endpoints;    /* comma-separated URLs; NULL: start local nodes */
     uint32_t local;           /* number of local nodes */
     const char *node_program; /* path of raftkv-node, for local nodes */
-    bool etcd;                /* speak etcd's gRPC API instead of HTTP */
-    bool leader_only;         /* send all requests to the leader instead of spreading them */
-    const char *consistency;  /* read consistency; NULL: the node's default */
+    const char
+        *node_variables;     /* the variables that configure them, for the reports; may be NULL */
+    bool etcd;               /* speak etcd's gRPC API instead of HTTP */
+    bool leader_only;        /* send all requests to the leader instead of spreading them */
+    const char *consistency; /* read consistency; NULL: the node's default */
     struct bench_workload workload;
     struct keys_options keys;
-    bool keys_must_be_new;         /* refuse to begin if the cluster has a key in their range */
+    bool keys_must_be_new; /* refuse to begin if the cluster has a key in their range */
+    bool erases_keys; /* delete that range afterwards; needs `keys_must_be_new` and `endpoints` */
+    uint32_t preload_clients;      /* 0: the clients of the load */
     uint64_t preload;              /* number of keys to write before the measurement */
     uint32_t value_min, value_max; /* bytes */
     uint32_t scan_max;             /* a scan requests between 1 and this many items */
@@ -85,10 +89,11 @@ struct bench_report {
     double under_way;     /* closed loop: average number of requests in flight */
     bool rate_missed;     /* open loop: under 99 % of the due requests started in time */
     uint64_t due, begun;  /* open loop: requests due, and started, in the measured period */
+    bool keys_missed;     /* most operations that expect a key found none; see bench_missed_keys */
+    uint32_t nodes;       /* members of the cluster; 0: unknown */
     bool interrupted;
-    char why[BENCH_TEXT_BYTES];      /* why the load ended early, or "" */
-    char keys_note[KEYS_NOTE_BYTES]; /* a warning about the key file; see keys.h */
-    char tls_note[ERR_TEXT_BYTES];   /* why the first TLS handshake that failed did so, or "" */
+    char why[BENCH_TEXT_BYTES];    /* why the load ended early, or "" */
+    char tls_note[ERR_TEXT_BYTES]; /* why the first TLS handshake that failed did so, or "" */
 };
 
 /* An error, such as ERR_UNREACHABLE or ERR_NO_LEADER, means that there is no result. The report
@@ -103,6 +108,9 @@ void bench_report_release(struct bench_report *r);
  * core does not count, because the cluster still received the requested load.
  */
 bool bench_is_limit(const struct bench_report *r, bool open_loop);
+/* Returns true if most reads and deletes found no key, unless that is the nature of the workload:
+ * one that both creates and deletes keys, or that reads its inserts before they are applied. */
+bool bench_missed_keys(const struct bench_options *o, const struct bench_stats *s);
 /* Returns true if the busiest thread waited for a core for long enough to inflate the latencies. */
 bool bench_lacked_cores(const struct bench_report *r);
 /* Returns true if the busiest thread had no idle time, and ran for longer than it waited. */

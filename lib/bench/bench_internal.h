@@ -19,6 +19,7 @@ struct targets {
         char name[LIMIT_NAME_BYTES + 1]; /* empty if unknown */
     } list[LIMIT_ENDPOINTS];
     unsigned count;
+    uint32_t members; /* of the cluster; 0: unknown */
     /* The cluster id. Requests carry it, because a node of another cluster may take over an
      * endpoint. */
     char cluster[HEX128_BYTES];
@@ -49,6 +50,12 @@ static inline bool targets_is_partner(const struct targets *t, unsigned target)
 }
 /* Returns the target to use after a request to `failed` has failed. */
 unsigned targets_next(struct targets *t, unsigned failed);
+
+/* Returns ERR_USAGE if the cluster has a key that the load could write. */
+int own_keys_require_new(struct client *c, const struct bench_options *o, const struct keys *keys,
+                         struct err *err);
+/* Deletes the keys that the load may have written. A signal does not end it. */
+int own_keys_erase(const struct bench_options *o, const struct keys *keys, struct err *err);
 
 struct bench_lock {
     _Atomic uint64_t released_us; /* when its last release was sent */

@@ -90,7 +90,7 @@ static bool read_key(enum step step, const struct etcd_rpc_reply *told, struct b
     if (!etcd_rpc_result(step == STEP_DELETE ? ETCD_OP_DELETE_RANGE : ETCD_OP_RANGE, told->message,
                          &r))
         return false;
-    end->absent = step == STEP_GET && !r.existed;
+    end->absent = !r.existed;
     result->has_deleted = step == STEP_DELETE;
     result->deleted = r.existed;
     result->has_version = r.existed; /* a delete that finds no key has no revision */

@@ -133,6 +133,13 @@ static void read_deleted(struct slice body, struct record_result *told)
     api_item_release(&item);
 }
 
+/* Looks only at the beginning, because decoding every page would make the load generator the limit. */
+static bool is_empty_page(struct slice body)
+{
+    static const char empty[] = "{\"items\":[]";
+    return body.len >= strlen(empty) && memcmp(body.data, empty, strlen(empty)) == 0;
+}
+
 static void read_reply(struct bench_client *c, const struct channel_reply *reply,
                        struct bench_stats_end *end, struct record_result *told)
 {
@@ -144,8 +151,12 @@ static void read_reply(struct bench_client *c, const struct channel_reply *reply
                                    .has_version = reply->has_version,
                                    .version = reply->version,
                                    .value = reply->body};
-    if (end->code == 0 && c->step == STEP_DELETE && c->worker->phase->recorder)
+    if (end->code == 0 && c->step == STEP_DELETE) {
         read_deleted(reply->body, told);
+        end->absent = told->has_deleted && !told->deleted;
+    }
+    if (end->code == 0 && c->step == STEP_SCAN)
+        end->absent = is_empty_page(reply->body);
     if (end->code == 0 && c->step == STEP_ACQUIRE)
         c->version = reply->version;
     if (end->code != 0 || c->step != STEP_TXN)

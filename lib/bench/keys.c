@@ -68,6 +68,7 @@ static int split(struct keys *k, size_t bytes, uint64_t *newlines, struct err *e
         return err_set(err, ERR_USAGE, "%s contains %s", k->options.file,
                        count ? "too many keys" : "no keys");
     k->options.count = count;
+    k->options.lines = k->lines;
     return 0;
 }
 
@@ -132,7 +133,7 @@ int keys_init(struct keys *k, const struct keys_options *options, struct err *er
 {
     memset(k, 0, sizeof(*k));
     k->options = *options;
-    int code = options->file ? read_file(k, err) : 0;
+    int code = options->file && !options->lines ? read_file(k, err) : 0;
     ASSERT(code != 0 || (k->options.count > 0 && k->options.count <= KEYS_COUNT_MAX));
     atomic_init(&k->count, k->options.count);
     atomic_init(&k->next, 0);
@@ -149,8 +150,8 @@ void keys_release(struct keys *k)
 
 void keys_text(const struct keys *k, uint64_t number, struct buf *out)
 {
-    if (k->lines) {
-        struct slice line = k->lines[number % k->options.count];
+    if (k->options.lines) {
+        struct slice line = k->options.lines[number % k->options.count];
         ASSERT(buf_append(out, line.data, line.len) == 0);
         return;
     }

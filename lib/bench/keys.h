@@ -32,9 +32,10 @@ enum {
 
 struct keys_options {
     enum keys_order order;
-    uint64_t count;     /* initial number of keys; for a file, its non-empty lines */
-    const char *prefix; /* unused with a file */
-    const char *file;   /* one key per line (see text_file.h); NULL: generate the keys */
+    uint64_t count;            /* initial number of keys; for a file, its non-empty lines */
+    const char *prefix;        /* unused with a file */
+    const char *file;          /* one key per line (see text_file.h); NULL: generate the keys */
+    const struct slice *lines; /* those of `file`, if it has been read already; borrowed */
 };
 
 struct keys {
@@ -46,6 +47,8 @@ struct keys {
     _Atomic uint64_t next;      /* next key number in sequential order */
 };
 
+/* Afterwards, k->options describes the same keys without a further read of their file, which may be
+ * a pipe. It is valid until keys_release. */
 int keys_init(struct keys *k, const struct keys_options *options, struct err *err);
 void keys_release(struct keys *k);
 /* Appends the key with that number to `out`. It has at most LIMIT_KEY_BYTES. */

@@ -16,8 +16,13 @@ struct bench_result {
     const struct slo_set *slo; /* already evaluated; may be empty */
 };
 
-/* Prints the options of the measurement as one line, without a newline. */
-void report_load(FILE *out, const struct bench_options *o);
+/* Prints the options of the measurement as one line, without a newline. The clients, the
+ * connections and the rate are left out unless `intensity` is set. */
+void report_load(FILE *out, const struct bench_options *o, bool intensity);
+/* Returns a sentence that says that most operations found no key, and how to avoid that. */
+const char *report_missed_keys(const struct bench_options *o);
+/* Prints a JSON string, or null if `text` is NULL. It is a member unless `name` is NULL. */
+void report_json_text(FILE *out, const char *name, const char *text);
 
 void report_text(FILE *out, const struct bench_result *r);
 void report_json(FILE *out, const struct bench_result *r); /* one object */

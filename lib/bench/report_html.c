@@ -12,13 +12,6 @@ enum curve { ANSWERED, FAILED, P50, P95, P99, SLOWEST, CURVES };
 
 static_assert((int)BENCH_MIXED_OPS <= (int)CHART_LINES, "each operation of a workload has a curve");
 
-static void put_chart(FILE *out, const struct chart *c)
-{
-    html_between(out, "<section><h2>", c->title, "</h2>\n");
-    chart_put(out, c);
-    fputs("</section>\n", out);
-}
-
 static double value_of(const struct bench_stats_row *row, enum curve curve)
 {
     const uint64_t values[CURVES] = {row->answered, row->errors + row->unknown,
@@ -55,7 +48,7 @@ static void put_over_time(FILE *out, const struct bench_result *r, const char *t
         }
         c.lines[c.line_count++] = (struct chart_line){names[curve], line, b->row_count};
     }
-    put_chart(out, &c);
+    chart_section(out, &c);
     mem_free(points);
 }
 
@@ -80,7 +73,7 @@ static void put_percentiles(FILE *out, const struct bench_result *r)
         c.x_to = fmax(c.x_to, ceil(reach));
         c.lines[c.line_count++] = (struct chart_line){bench_stats_op_name(op), points[op], count};
     }
-    put_chart(out, &c);
+    chart_section(out, &c);
 }
 
 static void put_latency(FILE *out, const char *name, const struct hist *h, uint64_t us)
@@ -105,6 +98,8 @@ static void put_stats(FILE *out, const struct bench_report *b)
     mem_free(f);
     if (b->why[0])
         html_between(out, "<p class=\"bad\">The load ended early: ", b->why, "</p>\n");
+    if (b->keys_missed)
+        fputs("<p class=\"warn\">Most operations found no key.</p>\n", out);
     if (b->rate_missed)
         fputs("<p class=\"warn\">The requested rate was not sustained.</p>\n", out);
     if (b->limited_by_us)

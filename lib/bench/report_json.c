@@ -1,30 +1,31 @@
-/* The JSON report, a single object. compare.c reads this format. */
+/* The JSON report, a single object. series.c reads this format. */
 #include <inttypes.h>
+#include <string.h>
 
-#include "lib/base/check.h"
 #include "lib/base/mem.h"
 #include "lib/base/version.h"
 #include "lib/bench/report.h"
 #include "lib/json/api.h"
 
-enum { TEXT_BYTES = 8192 };
-
-static void put_text(FILE *out, const char *name, const char *text)
+void report_json_text(FILE *out, const char *name, const char *text)
 {
     struct buf quoted;
-    buf_init(&quoted, TEXT_BYTES);
-    if (json_quote(slice_str(text), &quoted) != 0) { /* not UTF-8, as a file name may be */
-        buf_clear(&quoted);
-        ASSERT(buf_append_str(&quoted, "\"?\"") == 0);
+    if (name)
+        fprintf(out, "\"%s\":", name);
+    if (!text) {
+        fputs("null", out);
+        return;
     }
-    fprintf(out, "\"%s\":%s", name, (const char *)quoted.data);
+    buf_init(&quoted, 6 * strlen(text) + 16); /* an escape has six bytes */
+    /* A file name need not be UTF-8. */
+    fputs(json_quote(slice_str(text), &quoted) == 0 ? (const char *)quoted.data : "\"?\"", out);
     buf_release(&quoted);
 }
 
 static void put_options(FILE *out, const struct bench_options *o)
 {
     static const char *const orders[] = {"uniform", "zipfian", "sequential", "latest"};
-    put_text(out, "workload", o->workload.name);
+    report_json_text(out, "workload", o->workload.name);
     fputs(",\"ratio\":{", out);
     for (unsigned op = 0; op < BENCH_MIXED_OPS; op++)
         fprintf(out, "\"%s\":%u,", bench_stats_op_name(op), o->workload.ratio[op]);
@@ -45,7 +46,14 @@ static void put_options(FILE *out, const struct bench_options *o)
             o->leader_only ? "leader" : "all");
     fprintf(out, "\"protocol\":\"%s\",\"watchers\":%" PRIu32 ",", o->etcd ? "etcd" : "http",
             o->watchers);
-    put_text(out, "consistency", o->consistency ? o->consistency : "node");
+    fprintf(out, "\"scan_length\":%" PRIu32 ",\"time_ms\":%" PRIu64 ",\"count\":%" PRIu64 ",",
+            o->scan_max, o->time_ms, o->count);
+    fprintf(out, "\"history\":%s,", o->history ? "true" : "false");
+    report_json_text(out, "key_file", o->keys.file ? o->keys.file : "");
+    fputc(',', out);
+    report_json_text(out, "node_variables", o->node_variables ? o->node_variables : "");
+    fputc(',', out);
+    report_json_text(out, "consistency", o->consistency ? o->consistency : "node");
 }
 
 static void put_kinds(FILE *out, const char *name, const uint64_t kinds[BENCH_STATS_KINDS])
@@ -103,7 +111,7 @@ static void put_slo(FILE *out, const struct slo_set *set)
     for (unsigned i = 0; i < set->count; i++) {
         const struct slo *s = &set->list[i];
         fputs(i ? ",{" : "{", out);
-        put_text(out, "objective", s->text);
+        report_json_text(out, "objective", s->text);
         fprintf(out, ",\"verdict\":\"%s\"", slo_verdict_word(s->verdict));
         if (s->verdict != SLO_INCONCLUSIVE)
             fprintf(out, ",\"value\":%.3f", s->value);
@@ -133,6 +141,9 @@ void report_json(FILE *out, const struct bench_result *r)
     const struct bench_report *b = r->report;
     fputs("{\"tool\":\"raftkv-bench\",\"version\":\"" RAFTKV_VERSION "\",", out);
     put_options(out, r->options);
+    if (b->nodes > 0)
+        fprintf(out, ",\"nodes\":%" PRIu32, b->nodes);
+    fprintf(out, ",\"keys_missed\":%s", b->keys_missed ? "true" : "false");
     fprintf(out, ",\"measured_s\":%.6f,\"excluded\":%" PRIu64, (double)b->measured_us / 1e6,
             b->excluded);
     fprintf(out, ",\"preload\":{\"keys\":%" PRIu64 ",\"seconds\":%.3f,\"failed\":%" PRIu64 "}",
@@ -146,7 +157,7 @@ void report_json(FILE *out, const struct bench_result *r)
             b->limited_by_us ? "true" : "false");
     if (r->options->rate <= 0)
         fprintf(out, "\"under_way\":%.1f,", b->under_way);
-    put_text(out, "ended_early", b->why);
+    report_json_text(out, "ended_early", b->why);
     put_slo(out, r->slo);
     put_seconds(out, b);
     fputs("}\n", out);

@@ -12,7 +12,7 @@ static const char *order_name(enum keys_order order)
     return names[order];
 }
 
-void report_load(FILE *out, const struct bench_options *o)
+void report_load(FILE *out, const struct bench_options *o, bool intensity)
 {
     fprintf(out, "%s: %s; ", o->workload.name, o->workload.summary);
     if (o->keys.file)
@@ -23,19 +23,22 @@ void report_load(FILE *out, const struct bench_options *o)
     if (o->value_max > o->value_min)
         fprintf(out, " to %" PRIu32, o->value_max);
     fprintf(out, " bytes; ");
+    fputs(o->rate > 0 ? "open loop" : "closed loop", out);
+    if (o->rate > 0 && intensity)
+        fprintf(out, ", %.0f/s", o->rate);
     if (o->rate > 0)
-        fprintf(out, "open loop, %.0f/s, %s", o->rate,
-                o->arrivals == ARRIVALS_POISSON ? "poisson" : "even");
-    else
-        fputs("closed loop", out);
-    fprintf(out, ", %" PRIu32 " clients, %" PRIu32 " connections, %" PRIu32 " thread%s", o->clients,
-            o->connections, o->threads, o->threads > 1 ? "s" : "");
+        fputs(o->arrivals == ARRIVALS_POISSON ? ", poisson" : ", even", out);
+    if (intensity)
+        fprintf(out, ", %" PRIu32 " clients, %" PRIu32 " connections", o->clients, o->connections);
+    fprintf(out, ", %" PRIu32 " thread%s", o->threads, o->threads > 1 ? "s" : "");
     if (o->watchers > 0)
         fprintf(out, ", %" PRIu32 " watcher%s", o->watchers, o->watchers > 1 ? "s" : "");
     if (o->etcd)
         fputs("; etcd's API", out);
     if (o->local)
         fprintf(out, "; %" PRIu32 " local node%s", o->local, o->local > 1 ? "s" : "");
+    if (o->node_variables && o->node_variables[0])
+        fprintf(out, " with %s", o->node_variables);
     fprintf(out, "; %s, read consistency %s; seed %" PRIu64,
             o->leader_only ? "leader only" : "all endpoints",
             o->consistency ? o->consistency : "set by the nodes", o->seed);
@@ -107,12 +110,25 @@ static void print_kinds(FILE *out, const char *title, const struct bench_result 
         fputc('\n', out);
 }
 
+const char *report_missed_keys(const struct bench_options *o)
+{
+    return o->workload.ratio[BENCH_DELETE] > 0 && o->preload >= o->keys.count
+               ? "most operations found no key; raise --keys, or limit the deletes with --count"
+               : "most operations found no key; --preload writes the keys first";
+}
+
 static void print_answers(FILE *out, const struct bench_result *r, struct bench_stats_op *f)
 {
     stats_of(&r->report->stats, BENCH_STATS_ALL, f);
-    if (f->absent > 0)
+    const uint64_t deletes = r->report->stats.ops[BENCH_DELETE].absent;
+    if (f->absent > deletes)
         fprintf(out, "absent         %" PRIu64 " reads found that the key does not exist\n",
-                f->absent);
+                f->absent - deletes);
+    if (deletes > 0)
+        fprintf(out, "absent         %" PRIu64 " deletes found that the key does not exist\n",
+                deletes);
+    if (r->report->keys_missed)
+        fprintf(out, "caution        %s\n", report_missed_keys(r->options));
     if (f->unmet > 0)
         fprintf(
             out, "unmet          %" PRIu64 " %s\n", f->unmet,
@@ -160,7 +176,7 @@ void report_text(FILE *out, const struct bench_result *r)
 {
     struct bench_stats_op *f = mem_alloc(sizeof(*f));
     fputs("load           ", out);
-    report_load(out, r->options);
+    report_load(out, r->options, true);
     fputc('\n', out);
     print_times(out, r);
     print_table(out, r, f);

@@ -90,7 +90,6 @@ static int begin(struct bench *b, struct err *err)
 {
     const struct bench_options *o = b->options;
     int code = keys_init(&b->keys, &o->keys, err);
-    memcpy(b->report->keys_note, b->keys.note, sizeof(b->keys.note));
     if (code == 0 && o->history && text_file_is_pipe(o->history))
         code = open_history(b, err);
     if (code == 0 && !o->endpoints)
@@ -181,7 +180,6 @@ static void watch(struct bench *b, struct phase *p)
 
 static int run_phase(struct bench *b, struct phase *p, struct phase_sum *sum, struct err *err)
 {
-    p->options = b->options;
     p->targets = &b->targets;
     p->keys = &b->keys;
     p->recorder = b->recording ? &b->recorder : nullptr;
@@ -202,13 +200,17 @@ static int run_phase(struct bench *b, struct phase *p, struct phase_sum *sum, st
 
 static int preload(struct bench *b, struct err *err)
 {
-    const struct bench_options *o = b->options;
-    struct phase p = {.workload = bench_workload_find("put"),
+    struct bench_options o = *b->options;
+    if (o.preload_clients > 0 && o.connections == o.clients)
+        o.connections = o.preload_clients;
+    o.clients = o.preload_clients > 0 ? o.preload_clients : o.clients;
+    struct phase p = {.options = &o,
+                      .workload = bench_workload_find("put"),
                       .order = KEYS_SEQUENTIAL,
-                      .count = o->preload,
+                      .count = o.preload,
                       .preload = true};
     struct phase_sum *sum = mem_alloc(sizeof(*sum));
-    if (o->preload == 0) {
+    if (o.preload == 0) {
         mem_free(sum);
         return 0;
     }
@@ -256,6 +258,20 @@ bool bench_is_limit(const struct bench_report *r, bool open_loop)
     return r->thread_cpu + r->thread_waited >= LIMITED || bench_lacked_cores(r);
 }
 
+bool bench_missed_keys(const struct bench_options *o, const struct bench_stats *s)
+{
+    const struct bench_workload *w = &o->workload;
+    uint64_t absent = 0, answered = 0;
+    if ((w->ratio[BENCH_DELETE] > 0 && bench_workload_creates_keys(w)) ||
+        (w->inserts > 0 && o->preload >= o->keys.count))
+        return false;
+    for (unsigned op = BENCH_GET; op < BENCH_MIXED_OPS; op++) {
+        absent += s->ops[op].absent;
+        answered += s->ops[op].latency.count;
+    }
+    return absent > answered / 2;
+}
+
 static void sum_up(struct bench *b, struct phase *p, const struct phase_sum *sum)
 {
     struct bench_report *r = b->report;
@@ -269,13 +285,15 @@ static void sum_up(struct bench *b, struct phase *p, const struct phase_sum *sum
     r->due = sum->due;
     r->begun = sum->begun;
     r->rate_missed = p->rate > 0 && (double)r->begun < KEPT_RATE * (double)r->due;
+    r->keys_missed = bench_missed_keys(b->options, &r->stats);
     r->limited_by_us = bench_is_limit(r, p->rate > 0);
 }
 
 static int measure(struct bench *b, struct err *err)
 {
     const struct bench_options *o = b->options;
-    struct phase p = {.workload = &o->workload,
+    struct phase p = {.options = o,
+                      .workload = &o->workload,
                       .order = o->keys.order,
                       .rate = o->rate,
                       .count = o->count,
@@ -291,6 +309,16 @@ static int measure(struct bench *b, struct err *err)
     mem_free(p.locks);
     mem_free(sum);
     return code;
+}
+
+/* Keys that remain would change what the next run measures, so a failure ends the load early. */
+static void erase_keys(struct bench *b)
+{
+    struct err err;
+    if (own_keys_erase(b->options, &b->keys, &err) != 0)
+        snprintf(b->report->why, sizeof(b->report->why),
+                 "cannot delete the keys of the run under %.60s: %.140s", b->options->keys.prefix,
+                 err.text);
 }
 
 int bench_execute(const struct bench_options *options, struct bench_report *report, struct err *err)
@@ -310,6 +338,9 @@ int bench_execute(const struct bench_options *options, struct bench_report *repo
     memcpy(report->tls_note, b->targets.tls_note, sizeof(report->tls_note));
     snprintf(report->why, sizeof(report->why), "%s",
              b->fleet.interrupted ? "interrupted" : b->fleet.why);
+    report->nodes = options->local > 0 ? options->local : b->targets.members;
+    if (begun && options->erases_keys)
+        erase_keys(b);
     if (b->recording && recorder_close(&b->recorder, begun && code == 0 ? err : nullptr) != 0 &&
         code == 0)
         code = ERR_IO;

@@ -84,6 +84,7 @@ static int ask(struct targets *t, struct client *c, const struct keys *keys, str
     }
     if (code == 0 && !status.leader[0])
         code = err_set(err, ERR_NO_LEADER, "%s: the cluster has no leader", reply.endpoint);
+    t->members = code == 0 ? status.member_count : 0;
     if (code == 0 && status.has_cluster)
         hex128(status.cluster, t->cluster);
     if (code == 0 && t->leader_only)
@@ -112,40 +113,6 @@ static int ask_etcd(struct targets *t, struct client *c, const struct keys *keys
     return code;
 }
 
-static int require_new_keys(struct client *c, const struct keys *keys, struct err *err)
-{
-    struct client_reply reply;
-    struct api_page page = {};
-    struct buf first, beyond;
-    int code;
-    buf_init(&first, LIMIT_KEY_BYTES);
-    buf_init(&beyond, LIMIT_KEY_BYTES);
-    keys_text(keys, 0, &first);
-    keys_text(keys, keys->options.count, &beyond);
-    client_reply_init(&reply);
-    do { /* a page that ends at the border of a shard may be empty */
-        struct api_page former = page;
-        const struct client_scan scan = {.start = slice_of(first.data, first.len),
-                                         .end = slice_of(beyond.data, beyond.len),
-                                         .cursor = former.next,
-                                         .limit = 1,
-                                         .keys_only = true};
-        page = (struct api_page){};
-        code = client_scan(c, &scan, &reply, &page, err);
-        api_page_release(&former);
-    } while (code == 0 && page.count == 0 && page.next);
-    if (code == 0 && page.count > 0)
-        code = err_set(
-            err, ERR_USAGE,
-            "the cluster has keys that the load could overwrite; choose another "
-            "--key-prefix, or name a workload that writes, such as -w mixed, to allow that");
-    api_page_release(&page);
-    client_reply_release(&reply);
-    buf_release(&first);
-    buf_release(&beyond);
-    return code;
-}
-
 int targets_find(struct targets *t, const char *endpoints, const struct bench_options *o,
                  const struct keys *keys, struct fleet *fleet, struct err *err)
 {
@@ -162,7 +129,7 @@ int targets_find(struct targets *t, const char *endpoints, const struct bench_op
         return code;
     code = o->etcd ? ask_etcd(t, c, keys, err) : ask(t, c, keys, err);
     if (code == 0 && o->keys_must_be_new)
-        code = require_new_keys(c, keys, err);
+        code = own_keys_require_new(c, o, keys, err);
     client_free(c);
     if (code != 0 && fleet_interrupted(fleet))
         code = err_set(err, ERR_UNREACHABLE, "interrupted");

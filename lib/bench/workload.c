@@ -102,6 +102,23 @@ bool bench_workload_writes(const struct bench_workload *w)
     return sum_of(w) > w->ratio[BENCH_GET] + w->ratio[BENCH_SCAN];
 }
 
+bool bench_workload_needs_keys(const struct bench_workload *w)
+{
+    return w->ratio[BENCH_GET] + w->ratio[BENCH_SCAN] + w->ratio[BENCH_DELETE] +
+               w->ratio[BENCH_CONDITIONAL] >
+           0;
+}
+
+bool bench_workload_creates_keys(const struct bench_workload *w)
+{
+    return sum_of(w) > w->ratio[BENCH_GET] + w->ratio[BENCH_SCAN] + w->ratio[BENCH_DELETE];
+}
+
+bool bench_workload_is_ycsb(const struct bench_workload *w)
+{
+    return strlen(w->name) == 1;
+}
+
 int bench_workload_parse_ratio(struct bench_workload *w, const char *text, struct err *err)
 {
     memset(w->ratio, 0, sizeof(w->ratio));

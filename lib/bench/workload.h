@@ -46,6 +46,11 @@ enum bench_op bench_workload_draw(const struct bench_workload *w, struct prng *p
 const char *bench_op_name(enum bench_op op);
 /* Returns whether it has any operation besides gets and scans. */
 bool bench_workload_writes(const struct bench_workload *w);
+/* Returns whether it has an operation that expects its key to exist. */
+bool bench_workload_needs_keys(const struct bench_workload *w);
+/* Returns whether it has an operation that creates keys. */
+bool bench_workload_creates_keys(const struct bench_workload *w);
+bool bench_workload_is_ycsb(const struct bench_workload *w);
 /* Returns whether this is one of the workloads txn, counter, watch and lock. */
 bool bench_workload_coordinates(const struct bench_workload *w);
 

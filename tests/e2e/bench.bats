@@ -29,7 +29,7 @@ one_node() {
     local workload
     bench -w put --preload 200 -n 200 -c 8 >/dev/null
     for workload in put get delete scan conditional mixed a b c d e f; do
-        run bench -w "$workload" --keys 200 -n 300 -c 8 --seed 3 -o json
+        run --separate-stderr bench -w "$workload" --keys 200 -n 300 -c 8 --seed 3 -o json
         assert_success
         jq -e --arg w "$workload" '.workload == $w and .operations.all.total == 300
             and .operations.all.answered == 300 and .operations.all.errors == 0
@@ -272,7 +272,7 @@ connected() { # N: to n1, besides us
 
 @test "bench: compare" {
     one_node
-    bench -w put -n 200 -c 4 -o json >a.json
+    bench -w put -n 1000 -c 4 -o json | jq '.limited_by_bench = false' >a.json
     bench -w put -n 200 -c 8 -o json >b.json
     run bench compare a.json b.json
     assert_success
@@ -380,12 +380,21 @@ connected() { # N: to n1, besides us
 --history both --html both|--html would overwrite the file of --history
 --key-file x --keys 3|--key-file and --keys cannot be used together
 -t 9 -c 3|--threads must not exceed --clients
--c 0|-c: '0' is not a whole number from 1
+-c 0|--clients: '0' is not a whole number from 1
 --seed 0|--seed: '0' is not a positive number
 --local 1 --endpoints http://127.0.0.1:1|either --endpoints or --local
 --node-program x|--node-program applies only with --local
 --local 1 --node-program nonexistent|--node-program: nonexistent
 --consistency eventual|--consistency
+-c 1,,2|--clients: '' is not a whole number
+-r 5,x|--rate: 'x' is not a whole number
+-c 4,4|the list has 4 twice
+-c 1,2 -r 1,2|only one of --clients and --rate
+-c 8,1 -t 2|--threads must not exceed --clients
+--repeat 2 --csv f|--csv describes a single run
+--repeat 2 --history f|--history describes a single run
+--repeat 2 -w put --key-file k|an experiment cannot write the keys of --key-file
+compare a b c d e f g|too many arguments
 frob|unknown command 'frob'
 -n 5 compare a b|put the options after the command 'compare'
 compare a|too few arguments

@@ -197,9 +197,10 @@ offers() { # EXPECTED PROGRAM WORD…
     offers kill,slow+transfer check run --faults kill,slow+transf
     offers '--key-file --key-order --key-prefix --keys' bench --key
     offers compare bench com
-    offers '--help --worse' bench compare --
+    offers '--help --html --output --worse' bench compare --
     offers files bench compare a ''
-    offers '' bench compare a b ''
+    offers files bench compare a b ''
+    offers --repeat bench --rep
 }
 
 @test "completion: members, faults and keys of the cluster that the command would ask" {

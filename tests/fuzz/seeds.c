@@ -528,6 +528,12 @@ static void file_seeds(void)
     seed_text('\1', "-----BEGIN X509 CRL-----\nMAA=\n-----END X509 CRL-----\n");
     seed_text('\2', "\1\7\"u\"@a.b\\u@a.b");
     seed_text('\2', "\2\15x://u@a.b:1/c.b");
+    seeds_begin("fuzz_bench_result");
+    seed_text(
+        '{',
+        "\"tool\":\"raftkv-bench\",\"runs\":[{\"clients\":1,\"workload\":\"put\",\"operations\":"
+        "{\"all\":{\"rate\":4,\"answered\":2000,\"p99_us\":12}}},{\"clients\":1,\"rate_wanted\":0,"
+        "\"operations\":{\"all\":{\"rate\":3,\"errors\":90,\"p50_us\":1}}}]}");
     seeds_begin("fuzz_text_file");
     seed('a', "\r\nb\r", 4);
     seed('\xef', "\xbb\xbf{}\r\n", 6);

@@ -5,8 +5,8 @@
 #include <string.h>
 
 #include "lib/base/mem.h"
-#include "lib/bench/compare.h"
 #include "lib/bench/report.h"
+#include "lib/bench/series.h"
 #include "tests/support/cases.h"
 #include "tests/unit/tap.h"
 
@@ -88,86 +88,31 @@ static void bench_stats_are_sums(void)
 
 static void json_is_read_back_by_compare(void)
 {
-    static struct compare_side side;
+    struct series series;
     fill(1);
+    report.nodes = 3;
     char *text = text_of(report_json);
-    REQUIRE(compare_read(&side, slice_str(text), nullptr) == 0);
-    CHECK(side.value[BENCH_PUT][COMPARE_RATE] == 495);
-    double p99 = side.value[BENCH_PUT][COMPARE_P99];
+    REQUIRE(series_read(&series, "a", slice_str(text), nullptr) == 0);
+    const struct series_point *p = series.points;
+    CHECK(series_mean(p, BENCH_PUT, SERIES_RATE) == 495);
+    double p99 = series_mean(p, BENCH_PUT, SERIES_P99);
     CHECK(p99 >= 990 && p99 <= 990 * 1.008);
-    CHECK(side.value[BENCH_PUT][COMPARE_MAX] == 1000);
-    CHECK(side.value[BENCH_PUT][COMPARE_UNKNOWN] == 4);
-    CHECK(side.value[BENCH_GET][COMPARE_ERRORS] == 2);
-    CHECK(!side.has[BENCH_GET][COMPARE_P99]);
-    CHECK(!side.has[BENCH_SCAN][COMPARE_RATE]);
-    CHECK(side.value[BENCH_STATS_ALL][COMPARE_ERRORS] == 2);
+    CHECK(series_mean(p, BENCH_PUT, SERIES_MAX) == 1000);
+    CHECK(series_mean(p, BENCH_PUT, SERIES_UNKNOWN) == 4);
+    CHECK(series_mean(p, BENCH_GET, SERIES_ERRORS) == 2);
+    CHECK(isnan(series_mean(p, BENCH_GET, SERIES_P99)));
+    CHECK(isnan(series_mean(p, BENCH_SCAN, SERIES_RATE)));
+    CHECK(series_mean(p, BENCH_STATS_ALL, SERIES_ERRORS) == 2);
+    for (unsigned i = 0; i < SERIES_SETTINGS; i++) {
+        case_row("%s", series_settings[i].path);
+        CHECK(p->settings[i] != nullptr);
+    }
+    case_row_done();
     CHECK(strstr(text, "\"unknown_kinds\":{\"no_reply\":4}") != nullptr);
     CHECK(strstr(text, "\"error_kinds\":{\"not_begun\":2}") != nullptr);
     CHECK(strstr(text, "{\"objective\":\"scan.p99<1s\",\"verdict\":\"inconclusive\"}") != nullptr);
+    series_release(&series);
     free(text);
-}
-
-static void compare_says_what_is_worse(void)
-{
-    static struct compare_side a, b;
-    char where[64], *text;
-    fill(1);
-    text = text_of(report_json);
-    REQUIRE(compare_read(&a, slice_str(text), nullptr) == 0);
-    free(text);
-    fill(2);
-    options.clients = 9;
-    report.measured_us = 1000000;
-    text = text_of(report_json);
-    REQUIRE(compare_read(&b, slice_str(text), nullptr) == 0);
-    free(text);
-    double worst = compare_worst(&a, &b, where, sizeof(where));
-    CHECK(worst > 98 && worst < 102);
-    CHECK(strncmp(where, "put P", 5) == 0 || strncmp(where, "all P", 5) == 0);
-    worst = compare_worst(&b, &a, where, sizeof(where));
-    CHECK(worst > 49 && worst < 51);
-    CHECK(strcmp(where, "put rate") == 0);
-    CHECK(compare_worst(&a, &a, where, sizeof(where)) == 0);
-    CHECK(where[0] == '\0');
-    size_t bytes;
-    FILE *memory = open_memstream(&text, &bytes);
-    must(memory != nullptr);
-    compare_print(memory, &a, &b);
-    must(fclose(memory) == 0);
-    CHECK(strstr(text, "differs      clients: 3, 9\n") != nullptr);
-    CHECK(strstr(text, "put          rate            495/s        990/s   +100.0 %\n") != nullptr);
-    free(text);
-}
-
-/* Faster answers, but one in fifty has none. */
-static void compare_judges_what_was_not_answered(void)
-{
-    static struct compare_side a, b;
-    struct bench_stats_end lost = {.op = BENCH_PUT, .begun = true, .code = ERR_TIMEOUT};
-    char where[64], *text;
-    fill(2);
-    text = text_of(report_json);
-    REQUIRE(compare_read(&a, slice_str(text), nullptr) == 0);
-    free(text);
-    fill(1);
-    for (int i = 0; i < 20; i++)
-        bench_stats_add(&report.stats, &lost);
-    text = text_of(report_json);
-    REQUIRE(compare_read(&b, slice_str(text), nullptr) == 0);
-    free(text);
-    CHECK(isinf(compare_worst(&a, &b, where, sizeof(where))));
-    CHECK(strcmp(where, "put P99") == 0);
-    CHECK(compare_worst(&b, &b, where, sizeof(where)) == 0);
-}
-
-static void what_is_no_result_is_refused(void)
-{
-    static struct compare_side side;
-    struct err err;
-    CHECK_EQ(compare_read(&side, slice_str("{}"), &err), ERR_BAD_REQUEST);
-    CHECK(strstr(err.text, "not a result of raftkv-bench") != nullptr);
-    CHECK_EQ(compare_read(&side, slice_str("{\"tool\":\"wrk\"}"), &err), ERR_BAD_REQUEST);
-    CHECK_EQ(compare_read(&side, slice_str("{\"tool\":"), &err), ERR_BAD_REQUEST);
 }
 
 static void csv_has_a_line_a_second(void)
@@ -292,9 +237,6 @@ static void nothing_measured_is_printed_too(void)
 static const struct test_case cases[] = {
     {"figures_are_sums", bench_stats_are_sums},
     {"json_is_read_back_by_compare", json_is_read_back_by_compare},
-    {"compare_says_what_is_worse", compare_says_what_is_worse},
-    {"compare_judges_what_was_not_answered", compare_judges_what_was_not_answered},
-    {"what_is_no_result_is_refused", what_is_no_result_is_refused},
     {"csv_has_a_line_a_second", csv_has_a_line_a_second},
     {"hdr_rises_to_the_maximum", hdr_rises_to_the_maximum},
     {"text_and_page_say_the_same", text_and_page_say_the_same},
