@@ -125,7 +125,7 @@ static const struct opt options[] = {
         .value = &given.prefix_text,
         .argument = "TEXT",
         .help = "prefix of all keys",
-        .fallback = "bench/, plus a random part with --history",
+        .fallback = "bench/, plus a random part with --history or in an experiment",
     },
     {
         .name = "key-file",
@@ -167,7 +167,8 @@ static const struct opt options[] = {
         .type = OPT_STRING,
         .value = &given.clients_text,
         .argument = "LIST",
-        .help = "number of clients, each with one request in flight; 1,8,64 measures each",
+        .help =
+            "number of clients, each with at most one request in flight, or a list such as 1,8,64",
         .fallback = "64",
     },
     {
@@ -196,7 +197,7 @@ static const struct opt options[] = {
         .type = OPT_STRING,
         .value = &given.rate_text,
         .argument = "LIST",
-        .help = "operations per second in an open loop; 100,200 measures each",
+        .help = "operations per second in an open loop, or a list such as 100,200",
         .fallback = "a closed loop",
     },
     {

@@ -394,7 +394,7 @@ connected() { # N: to n1, besides us
 --repeat 2 --csv f|--csv describes a single run
 --repeat 2 --history f|--history describes a single run
 --repeat 2 -w put --key-file k|an experiment cannot write the keys of --key-file
-compare a b c d e f g|too many arguments
+compare a b c d e f g|unexpected argument "g"
 frob|unknown command 'frob'
 -n 5 compare a b|put the options after the command 'compare'
 compare a|too few arguments

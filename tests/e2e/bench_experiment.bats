@@ -55,13 +55,13 @@ all_keys() {
 }
 
 second_run_writes() { # INDEX: the first run adds 100 puts and one delete to it
-    [ "$(curl -sf "$RAFTKV_ENDPOINTS/kv?count" | jq .index)" -gt $(($1 + 102)) ]
+    [ "$(curl -sf "$RAFTKV_ENDPOINTS/kv?count" | field .index)" -gt $(($1 + 102)) ]
 }
 
 @test "experiment: an interruption keeps the complete runs, and leaves no keys" {
     local pid index ended=0
     one_node
-    index=$(curl -sf "$RAFTKV_ENDPOINTS/kv?count" | jq .index)
+    index=$(curl -sf "$RAFTKV_ENDPOINTS/kv?count" | field .index)
     "$RAFTKV_BIN/raftkv-bench" -w put -c 1 --rate 10000,5 -n 100 -o json >e.json 3>&- &
     pid=$!
     wait_until "$E2E_WAIT_SECONDS" second_run_writes "$index"

@@ -66,3 +66,12 @@ expires_later_than() { # LEASE MS
     assert_equal "$(keys_at a | wc -l)" 100
     assert_equal "$(keys_at b --start key000000000050 | wc -l)" 50
 }
+
+# bats test_tags=full
+@test "an experiment of raftkv-bench deletes its keys in every shard" {
+    two_clusters
+    split_at key000000000050
+    raftkv-bench -w delete --key-prefix key --keys 100 -n 70 -c 4 --repeat 2 -o json >result.json
+    jq -e '[.runs[].operations.delete | .answered, .absent] == [70, 0, 70, 0]' result.json
+    assert_equal "$(keys_at a)" ''
+}
