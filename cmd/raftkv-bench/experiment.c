@@ -129,7 +129,7 @@ static void make_runs(struct record *record, const struct experiment *e,
         struct bench_options o = *plan;
         experiment_aim(e, run, &o);
         o.seed += round;
-        compare_row_name(&(struct compare_row){.clients = o.clients, .rate = o.rate}, load);
+        compare_load_name(o.clients, o.rate, load);
         snprintf(name, sizeof(name), "%s, run %u of %" PRIu64, load, round + 1, e->repeat);
         o.argument = name;
         make_run(record, &o, slo, name);

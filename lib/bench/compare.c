@@ -71,11 +71,11 @@ static void make_rows(struct compare *c)
     qsort(c->rows, c->row_count, sizeof(*c->rows), order_rows);
 }
 
-void compare_row_name(const struct compare_row *row, char out[COMPARE_TEXT_BYTES])
+void compare_load_name(double clients, double rate, char out[COMPARE_TEXT_BYTES])
 {
-    int len = row->rate > 0 ? snprintf(out, COMPARE_TEXT_BYTES, "%.0f/s, ", row->rate) : 0;
-    snprintf(out + len, COMPARE_TEXT_BYTES - (size_t)len, "%.0f client%s", row->clients,
-             row->clients == 1 ? "" : "s");
+    int len = rate > 0 ? snprintf(out, COMPARE_TEXT_BYTES, "%.0f/s, ", rate) : 0;
+    snprintf(out + len, COMPARE_TEXT_BYTES - (size_t)len, "%.0f client%s", clients,
+             clients == 1 ? "" : "s");
 }
 
 bool compare_has(const struct compare_row *row, unsigned op, enum series_figure f)
@@ -139,7 +139,7 @@ static void place_of(const struct compare *c, const struct compare_row *row, uns
                      char out[FINDING_BYTES / 2])
 {
     char name[COMPARE_TEXT_BYTES];
-    compare_row_name(row, name);
+    compare_load_name(row->clients, row->rate, name);
     snprintf(out, FINDING_BYTES / 2, "%s%s%s%s", c->row_count > 1 ? " at " : "",
              c->row_count > 1 ? name : "", c->count > 2 ? " in " : "",
              c->count > 2 ? c->series[s].label : "");

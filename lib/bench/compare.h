@@ -63,7 +63,7 @@ const struct compare_row *compare_differs(const struct compare *c, unsigned sett
 /* Returns whether a series has that figure at this load. */
 bool compare_has(const struct compare_row *row, unsigned op, enum series_figure f);
 /* Writes a name such as "64 clients" or "5000/s, 64 clients". */
-void compare_row_name(const struct compare_row *row, char out[COMPARE_TEXT_BYTES]);
+void compare_load_name(double clients, double rate, char out[COMPARE_TEXT_BYTES]);
 const char *compare_verdict_words(enum compare_verdict v); /* "" for COMPARE_UNJUDGED */
 const char *compare_outcome_word(enum compare_outcome o);
 

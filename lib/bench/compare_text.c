@@ -56,7 +56,7 @@ static void print_flaws(FILE *out, const struct compare *c)
         for (const struct compare_row *row = c->rows; row < c->rows + c->row_count; row++) {
             if (!row->points[s] || !row->points[s]->flaw)
                 continue;
-            compare_row_name(row, name);
+            compare_load_name(row->points[s]->clients, row->points[s]->rate, name);
             fprintf(out, "caution        %s%s%s: %s\n", c->count > 1 ? c->series[s].label : "",
                     c->count > 1 ? ", " : "", name, row->points[s]->flaw);
         }
@@ -79,7 +79,7 @@ static void print_alone(FILE *out, const struct compare *c)
         for (unsigned op = 0; op < SERIES_OPS; op++) {
             if (!is_shown(row, op))
                 continue;
-            compare_row_name(row, name);
+            compare_load_name(row->clients, row->rate, name);
             fprintf(out, "%-*s %-*s", LOAD_CELL, name, CELL, bench_stats_op_name(op));
             for (size_t i = 0; i < count; i++)
                 print_cell(out, row->points[0], op, columns[i],
@@ -134,7 +134,7 @@ static void print_row(FILE *out, const struct compare *c, const struct compare_r
     const int width = pair ? CELL : SPREAD_CELL;
     char name[COMPARE_TEXT_BYTES] = "";
     if (c->row_count > 1)
-        compare_row_name(row, name);
+        compare_load_name(row->clients, row->rate, name);
     fprintf(out, "%s%-*s", pair ? "" : "\n", LOAD_CELL - 1, name);
     for (unsigned s = 0; s < c->count; s++)
         fprintf(out, "%*s %*s%s", s > 1 ? VERDICT_CELL + 1 : 0, "", width, ordinals[s],
