@@ -158,6 +158,13 @@ void client_set_timeout(struct client *c, uint32_t timeout_ms)
     c->follows_progress = false;
 }
 
+void client_read_latest(struct client *c)
+{
+    char *latest = mem_strdup("linearizable");
+    mem_free(c->consistency);
+    c->consistency = latest;
+}
+
 void client_set_stop(struct client *c, bool (*stop)(void *argument), void *argument)
 {
     c->stop = stop;

@@ -111,6 +111,8 @@ static inline bool call_has_session(const struct call *call)
     return call->kind == CALL_WRITE;
 }
 
+/* Makes all further reads linearizable. */
+void client_read_latest(struct client *c);
 /* Sleeps, unless the client is stopped. */
 void client_rest(const struct client *c, uint32_t ms);
 /* Gives the call the next sequence number of this session. */

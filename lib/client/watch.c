@@ -484,6 +484,17 @@ int client_watch_next_until(struct client_watch *w, uint64_t until_us, struct cl
     return err_set(err, ERR_TIMEOUT, "the watch was stopped");
 }
 
+bool client_watch_poll(struct client_watch *w, struct client_reply *reply,
+                       struct reply_events *events)
+{
+    if (w->stream == 0 || w->stream != wire_stream(w->c->wire))
+        return false;
+    const int code = read_line(w, 0, reply, events, nullptr);
+    if (code != 0 && code != ERR_TIMEOUT)
+        leave_stream(w);
+    return code == 0;
+}
+
 int client_watch_next(struct client_watch *w, struct client_reply *reply,
                       struct reply_events *events, struct err *err)
 {

@@ -51,6 +51,10 @@ int client_watch_next(struct client_watch *w, struct client_reply *reply,
  * The stream then stays open. Opening a stream takes as long as the client's timeout allows. */
 int client_watch_next_until(struct client_watch *w, uint64_t until_us, struct client_reply *reply,
                             struct reply_events *events, struct err *err);
+/* Returns true and the next events if they have arrived on the open stream. It neither waits nor connects, and leaves
+ * a failure for the functions above to find again. */
+bool client_watch_poll(struct client_watch *w, struct client_reply *reply,
+                       struct reply_events *events);
 
 /*
  * A position has a meaning only in the store that it comes from. Its origin is the ids of the cluster that has

@@ -1,4 +1,4 @@
-/* Ends the threads of locks when the process exits, before OpenSSL frees the state that they use. */
+/* Ends the threads of locks and registrations when the process exits, before OpenSSL frees the state that they use. */
 #include <stdlib.h>
 #include <time.h>
 

@@ -3,7 +3,6 @@
  * the lease's deadline, so it reports a loss even if those threads are stuck.
  */
 #include <errno.h>
-#include <signal.h>
 #include <stdlib.h>
 #include <sys/timerfd.h>
 #include <unistd.h>
@@ -12,16 +11,8 @@
 #include "lib/client/lock_holder.h"
 #include "lib/public/public_internal.h"
 
-enum { RESTART_US = 100 * 1000, RELEASE_LOST_MS = 1000 };
+enum { RELEASE_LOST_MS = 1000 };
 enum { RENEWER, WATCHER, KEEPERS };
-
-struct keeper {
-    struct lock_holder *hold;
-    void (*keep)(struct lock_holder *h, struct client *c, struct client_reply *reply);
-    raftkv *kv;
-    pthread_t thread;
-    bool runs;
-};
 
 struct raftkv_lock {
     struct buf key;
@@ -108,58 +99,6 @@ const char *raftkv_lock_message(raftkv_lock *lock)
     return message;
 }
 
-/* ---- the threads ---- */
-
-static int keep(struct keeper *k)
-{
-    int code = handle_connect(k->kv);
-    if (code == 0)
-        k->keep(k->hold, k->kv->client, &k->kv->reply);
-    return code;
-}
-
-static int keep_guarded(struct keeper *k)
-{
-    RETURN_CALL(k->kv, keep(k));
-}
-
-static void *run_keeper(void *keeper)
-{
-    struct keeper *k = keeper;
-    struct exit_thread self = {.hold = k->hold};
-    if (!exit_admit(&self))
-        return nullptr;
-    while (keep_guarded(k) != RAFTKV_OK &&
-           lock_holder_sleep_until(k->hold, clock_now_us() + RESTART_US))
-        continue;
-    exit_dismiss(&self);
-    return nullptr;
-}
-
-/* The threads block all signals, so the host's handlers run only on its own threads. */
-static int start_keepers(raftkv_lock *l, struct err *err)
-{
-    sigset_t all, before;
-    int failure = 0;
-    sigfillset(&all);
-    pthread_sigmask(SIG_SETMASK, &all, &before);
-    for (struct keeper *k = l->keepers; failure == 0 && k < l->keepers + KEEPERS; k++) {
-        failure = pthread_create(&k->thread, nullptr, run_keeper, k);
-        k->runs = failure == 0;
-    }
-    pthread_sigmask(SIG_SETMASK, &before, nullptr);
-    return failure ? err_errno(err, RAFTKV_NO_RESOURCES, failure, "cannot start a thread") : 0;
-}
-
-static void join_keepers(raftkv_lock *l)
-{
-    for (struct keeper *k = l->keepers; k < l->keepers + KEEPERS; k++) {
-        if (k->runs)
-            pthread_join(k->thread, nullptr);
-        k->runs = false;
-    }
-}
-
 /* ---- releasing ---- */
 
 static int delete_key(raftkv_lock *l, bool held)
@@ -194,7 +133,8 @@ int raftkv_lock_release(raftkv_lock *lock)
     lose(lock, "the lock has been released");
     pthread_mutex_unlock(&lock->mutex);
     int status = delete_guarded(lock, held);
-    join_keepers(lock);
+    keeper_join(&lock->keepers[RENEWER]);
+    keeper_join(&lock->keepers[WATCHER]);
     if (!held)
         return RAFTKV_LOCK_LOST;
     if (status != RAFTKV_OK) {
@@ -278,7 +218,8 @@ static int acquire(raftkv *kv, raftkv_lock *l, struct slice key, struct slice va
     for (size_t i = 0; i < sizeof(own) / sizeof(own[0]); i++)
         handle_follow(own[i], kv->client);
     code = confirm(kv, l);
-    return code ? code : start_keepers(l, &kv->err);
+    code = code ? code : keeper_start(&l->keepers[RENEWER], &kv->err);
+    return code ? code : keeper_start(&l->keepers[WATCHER], &kv->err);
 }
 
 static int acquire_guarded(raftkv *kv, raftkv_lock *l, struct slice key, struct slice value,

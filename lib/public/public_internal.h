@@ -10,6 +10,7 @@
 
 #include "lib/client/coordinate.h"
 #include "lib/client/credentials.h"
+#include "lib/client/lock_holder.h"
 #include "lib/public/guard_internal.h"
 #include "lib/public/raftkv.h"
 
@@ -72,6 +73,20 @@ void exit_prepare(void);
 /* A thread of a lock does its work between these two, unless the first returns false. */
 bool exit_admit(struct exit_thread *t);
 void exit_dismiss(struct exit_thread *t);
+
+/* ---- keeper.c ---- */
+
+/* A thread that runs `keep` with its own handle until the hold ends, and runs it again if it is abandoned. */
+struct keeper {
+    struct lock_holder *hold;
+    void (*keep)(struct lock_holder *h, struct client *c, struct client_reply *reply);
+    raftkv *kv;
+    pthread_t thread;
+    bool runs;
+};
+
+int keeper_start(struct keeper *k, struct err *err);
+void keeper_join(struct keeper *k); /* it need not have been started */
 
 /* ---- status.c ---- */
 

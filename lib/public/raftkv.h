@@ -31,6 +31,8 @@ typedef struct raftkv_result raftkv_result;
 typedef struct raftkv_watch raftkv_watch;
 typedef struct raftkv_event raftkv_event;
 typedef struct raftkv_lock raftkv_lock;
+typedef struct raftkv_follow raftkv_follow;
+typedef struct raftkv_registration raftkv_registration;
 
 /* A time to wait that has no limit. */
 #define RAFTKV_FOREVER UINT64_MAX
@@ -282,6 +284,55 @@ int raftkv_lock_release(raftkv_lock *lock);
 /* Says why raftkv_lock_check or raftkv_lock_release has failed. */
 const char *raftkv_lock_message(raftkv_lock *lock);
 void raftkv_lock_free(raftkv_lock *lock); /* releases it first, if that has not been done */
+
+/* ---- following a prefix ---- */
+
+/* Reads all keys with the prefix, at one version, into a state in memory. Takes KEYS_ONLY. The keys
+ * must be in one shard. The follower has its own connection and no thread, and may outlive the
+ * handle. raftkv_interrupt ends this call. */
+int raftkv_follow_open(raftkv *kv, const void *prefix, size_t prefix_len,
+                       const raftkv_options *options, raftkv_follow **follow);
+/* Waits until keys have changed, and moves the state to a later version, which may skip some. It
+ * continues through outages and a trimmed history. When the wait is over, it returns
+ * RAFTKV_TIMED_OUT, or RAFTKV_UNAVAILABLE during an outage, in which it may return late by the
+ * handle's timeout. After any failure the state is unchanged, and another call continues. */
+int raftkv_follow_next(raftkv_follow *follow, uint64_t wait_ms);
+/* The next five do not wait. Their items are valid until the next raftkv_follow_next. */
+uint64_t raftkv_follow_version(const raftkv_follow *follow); /* the version that the state shows */
+size_t raftkv_follow_count(const raftkv_follow *follow);
+/* Counts from 0 in the order of the keys. Returns NULL after the last item. */
+const raftkv_item *raftkv_follow_item(const raftkv_follow *follow, size_t position);
+/* Takes the whole key, with its prefix. Returns NULL if it is absent. */
+const raftkv_item *raftkv_follow_get(const raftkv_follow *follow, const void *key, size_t key_len);
+/* Gives a key that the last raftkv_follow_open or raftkv_follow_next has changed, counted from 0 in
+ * the order of the keys, or returns RAFTKV_END. `before` is NULL for a new key, and `after` for a
+ * deleted one. Either output pointer may be NULL. */
+int raftkv_follow_change(const raftkv_follow *follow, size_t position, const raftkv_item **before,
+                         const raftkv_item **after);
+/* These are like raftkv_interrupt and raftkv_message. */
+void raftkv_follow_interrupt(raftkv_follow *follow);
+const char *raftkv_follow_message(const raftkv_follow *follow);
+void raftkv_follow_free(raftkv_follow *follow);
+
+/* ---- registrations ---- */
+
+/* Writes the key with a lease, replacing any value, and keeps it from a background thread. That
+ * renews the lease, and writes the key again whenever it is absent, such as after an outage. A key
+ * that someone else has overwritten is left alone while it exists. If the first write fails, there
+ * is no registration. raftkv_interrupt ends this call. The registration may outlive the handle. */
+int raftkv_register(raftkv *kv, const void *key, size_t key_len, const void *value,
+                    size_t value_len, uint64_t ttl_ms, raftkv_registration **registration);
+/* Returns RAFTKV_OK if the last renewal has found the key in place and its lease still lasts.
+ * Otherwise it returns the cause, such as RAFTKV_UNAVAILABLE, or RAFTKV_CONDITION_FAILED while
+ * someone else has the key. No failure is final. It does not wait. */
+int raftkv_registration_check(raftkv_registration *registration);
+/* Ends the renewals, and deletes the key unless someone else has overwritten it. It waits at most
+ * for the handle's timeout. After a failure the key ends with its lease. */
+int raftkv_registration_release(raftkv_registration *registration);
+/* Says why the last call of these two has failed, and is valid until the next. */
+const char *raftkv_registration_message(const raftkv_registration *registration);
+/* Releases it first, if that has not been done. */
+void raftkv_registration_free(raftkv_registration *registration);
 
 #ifdef __GNUC__
 #pragma GCC visibility pop

@@ -103,6 +103,10 @@ suite() {
     suite coordination
 }
 
+@test "library: followers and registrations" {
+    suite services
+}
+
 @test "library: wrong arguments, and TLS, credentials, signals and fork for each handle" {
     suite settings
 }

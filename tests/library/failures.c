@@ -67,12 +67,34 @@ static int use_lock(raftkv *kv)
     return status;
 }
 
+static int use_follower(raftkv *kv)
+{
+    raftkv_follow *follow;
+    int status = raftkv_follow_open(kv, TEXT("m/"), nullptr, &follow);
+    raftkv_follow_free(follow);
+    return status;
+}
+
+static int use_registration(raftkv *kv)
+{
+    raftkv_registration *registration;
+    int status = raftkv_register(kv, TEXT("registered"), TEXT("v"), 600000, &registration);
+    raftkv_registration_free(registration);
+    return status;
+}
+
 static const struct use {
     const char *name;
     int (*run)(raftkv *kv);
     bool writes;
-} uses[] = {{"put", use_put, true},    {"txn", use_txn, true},      {"get", use_get, false},
-            {"scan", use_scan, false}, {"watch", use_watch, false}, {"lock", use_lock, true}};
+} uses[] = {{"put", use_put, true},
+            {"txn", use_txn, true},
+            {"get", use_get, false},
+            {"scan", use_scan, false},
+            {"watch", use_watch, false},
+            {"lock", use_lock, true},
+            {"follower", use_follower, false},
+            {"registration", use_registration, true}};
 enum { USES = sizeof(uses) / sizeof(uses[0]) };
 
 /* ---- arguments and settings ---- */
@@ -287,5 +309,6 @@ void test_memory(void)
     for (size_t i = 0; i < USES; i++)
         starve(kv, &uses[i]);
     starve(kv, &(struct use){"a new connection", use_settings, false});
+    follow_model(kv, true);
     raftkv_free(kv);
 }

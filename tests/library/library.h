@@ -25,9 +25,12 @@ raftkv *connected(void);
 raftkv_options *only(int option, uint64_t number);
 const char *value_of(const raftkv_item *item);
 bool is_readable(int fd, int wait_ms);
+/* Compares a follower with scans during random writes, and with failing allocations if it `starves`. */
+void follow_model(raftkv *kv, bool starves);
 
 void test_data(void);
 void test_coordination(void);
+void test_services(void);
 void test_settings(void);
 void test_replies(void);
 void test_memory(void);

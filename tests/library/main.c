@@ -81,7 +81,7 @@ int main(int argc, char **argv)
                   {"settings", test_settings}, {"replies", test_replies},
                   {"memory", test_memory},     {"failover", test_failover},
                   {"exit", test_exit},         {"exit-after-openssl", test_exit_after_openssl},
-                  {"lasting", test_lasting}};
+                  {"lasting", test_lasting},   {"services", test_services}};
     setvbuf(stdout, nullptr, _IOLBF, 0);
     signal(SIGPIPE, SIG_DFL);
     for (size_t i = 0; argc == 2 && i < sizeof(suites) / sizeof(suites[0]); i++) {

@@ -1,0 +1,117 @@
+/* A key that is kept alive; see registration.h. */
+#include "lib/client/registration.h"
+
+#include <sys/param.h>
+
+#include "lib/base/clock.h"
+#include "lib/client/coordinate.h"
+#include "lib/client/retry_internal.h"
+
+enum {
+    ROUND_MAX_MS = 10000, /* a deleted key returns within this time, however long its TTL is */
+    RETRY_MS = 250,
+};
+
+void registration_init(struct registration *r, struct slice key, struct slice value,
+                       uint64_t ttl_ms, void (*changed)(void *argument), void *argument)
+{
+    *r = (struct registration){.value = value};
+    lock_holder_init(&r->hold, key, ttl_ms, changed, argument);
+}
+
+static int extend_lease(struct lock_holder *h, struct client *c, struct client_reply *reply,
+                        struct err *err)
+{
+    int code = h->lease ? client_lease_renew(c, h->lease, reply, err) : ERR_LEASE_UNKNOWN;
+    if (code == ERR_LEASE_UNKNOWN) {
+        h->lease = 0;
+        code = client_lease_grant_for(c, h->key, h->ttl_ms, reply, err);
+    }
+    if (code == 0) {
+        h->lease = reply->lease;
+        h->renewed_us = reply->sent_us;
+    }
+    return code;
+}
+
+/* Sets `lease` to 0 if the key has none. */
+static int read_lease(struct client *c, struct slice key, struct client_reply *reply,
+                      uint64_t *lease, struct err *err)
+{
+    struct reply_item item;
+    int code = client_get(c, key, false, reply, err);
+    if (code != 0)
+        return code;
+    if (reply_item_decode(reply_body(reply), &item, err) != 0)
+        return err_reword(err, ERR_INTERNAL, err, "invalid reply from %s: %s", reply->endpoint,
+                          err->text);
+    *lease = item.lease;
+    reply_item_release(&item);
+    return 0;
+}
+
+/* The first round reads the key too, so that a missing right to read is noticed before anything is written. */
+int registration_refresh(struct registration *r, struct client *c, struct client_reply *reply,
+                         struct err *err)
+{
+    struct lock_holder *h = &r->hold;
+    uint64_t lease = 0;
+    r->restored = false;
+    client_read_latest(c);
+    int code = extend_lease(h, c, reply, err);
+    if (code != 0)
+        return code;
+    code = read_lease(c, h->key, reply, &lease, err);
+    if (code != 0 && code != ERR_NOT_FOUND)
+        return code;
+    if (lease != h->lease) {
+        if (code == 0 && r->written)
+            return err_set(err, ERR_PRECONDITION_FAILED, "another writer has replaced the key");
+        code = client_put_leased(c, h->key, r->value, (struct client_life){.lease = h->lease},
+                                 r->written ? CONDITION_ABSENT : CONDITION_NONE, 0, reply, err);
+        r->restored = code == 0;
+    }
+    r->written |= code == 0;
+    return code;
+}
+
+/* A lease can end between two calls of a round only if they are delayed. */
+bool registration_is_outage(int code, const struct client_reply *reply)
+{
+    return code == ERR_UNKNOWN || code == ERR_LEASE_UNKNOWN || client_is_outage(code, reply);
+}
+
+static bool is_over(void *hold)
+{
+    return ((struct lock_holder *)hold)->over;
+}
+
+void registration_keep(struct registration *r, struct client *c, struct client_reply *reply)
+{
+    struct lock_holder *h = &r->hold;
+    const uint64_t round_ms = MIN(h->ttl_ms / 3, ROUND_MAX_MS);
+    uint64_t at_us = r->written ? h->renewed_us + round_ms * 1000 : 0;
+    client_set_stop(c, is_over, h);
+    if (round_ms < c->timeout_ms)
+        client_set_timeout(c, (uint32_t)round_ms);
+    while (lock_holder_sleep_until(h, at_us)) {
+        struct err err;
+        const uint64_t start_us = clock_now_us();
+        const int code = registration_refresh(r, c, reply, &err);
+        if (h->over)
+            break;
+        h->trouble = code == 0 ? (struct err){} : err;
+        h->trouble.code = code;
+        const bool hurries = code != 0 && registration_is_outage(code, reply);
+        at_us = start_us + (hurries ? RETRY_MS : round_ms) * 1000;
+        h->changed(h->argument);
+    }
+}
+
+int registration_withdraw(struct registration *r, struct client *c, struct client_reply *reply,
+                          struct err *err)
+{
+    client_fences_clear(c);
+    const int code = r->hold.lease ? client_lease_revoke(c, r->hold.lease, reply, err) : 0;
+    return code == ERR_LEASE_UNKNOWN ? 0 : code;
+}
