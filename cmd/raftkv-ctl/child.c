@@ -39,6 +39,17 @@ bool child_exists(const char *name)
     return false;
 }
 
+int child_check(const struct ctl *c, const char *name)
+{
+    char shown[SHOWN_KEY_BYTES];
+    const bool exists = child_exists(name);
+    if (exists && (!strchr(name, '/') || access(name, X_OK) == 0))
+        return EXIT_DONE;
+    ctl_note("%s: cannot run %s: %s", c->command->name, shown_key(name, shown),
+             strerror(exists ? EACCES : ENOENT));
+    return exists ? EXIT_CANNOT_RUN : EXIT_NO_SUCH_COMMAND;
+}
+
 static void export_file(const char *name, const char *path)
 {
     char lasting[PATH_MAX];
@@ -69,18 +80,23 @@ void child_export_number(const char *name, uint64_t value)
     setenv(name, text, 1);
 }
 
-void child_exec(const char *const *argv, pid_t parent, int death_signal)
+void child_become(const char *const *argv)
 {
     char *const *arguments; /* execvp changes nothing, although its type allows it */
     memcpy((void *)&arguments, (const void *)&argv, sizeof(arguments));
-    prctl(PR_SET_PDEATHSIG, death_signal);
-    if (getppid() != parent)
-        _exit(EXIT_CANNOT_RUN);
     execvp(arguments[0], arguments);
     int why = errno;
     char shown[SHOWN_KEY_BYTES];
     ctl_note("cannot run %s: %s", shown_key(argv[0], shown), strerror(why));
     _exit(why == ENOENT ? EXIT_NO_SUCH_COMMAND : EXIT_CANNOT_RUN);
+}
+
+void child_exec(const char *const *argv, pid_t parent, int death_signal)
+{
+    prctl(PR_SET_PDEATHSIG, death_signal);
+    if (getppid() != parent)
+        _exit(EXIT_CANNOT_RUN);
+    child_become(argv);
 }
 
 int child_exit_status(int wait_status)

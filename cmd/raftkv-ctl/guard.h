@@ -1,5 +1,5 @@
 /*
- * The guard is the process between raftkv-ctl and the CMD of a lock or a watch.
+ * The guard is the process between raftkv-ctl and the CMD of lock, put or watch.
  *
  *     raftkv-ctl ---- deadlines ----> guard ---- CMD ---- its descendants
  *                <--- CMD's status --
@@ -44,6 +44,8 @@ void guard_kill_at(const struct guard *g, uint64_t kill_us);
 bool guard_status(const struct guard *g, bool wait, int *status);
 /* Ends the guard, and leaves the remaining processes running. */
 void guard_dismiss(struct guard *g);
+/* Makes the guard stop the remaining processes as if raftkv-ctl had died, and waits for that. */
+void guard_finish(struct guard *g);
 /* Returns the timeout for one step of a sleep. It is short, because a timeout does not count the time in
  * which the machine is suspended. */
 struct timespec guard_step_until(uint64_t until_us);

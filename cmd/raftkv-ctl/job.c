@@ -1,4 +1,4 @@
-/* Supervises the CMD of a lock: its process group, signals and terminal; see child.h. */
+/* Supervises the CMD of lock and put: its process group, signals and terminal; see child.h. */
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -38,9 +38,38 @@ static void on_stopped(struct job *j, int signal_number)
     if (signal_number == SIGTTIN || signal_number == SIGTTOU) {
         j->wants_terminal = true;
     } else if (signal_number == SIGTSTP) {
-        ctl_note("lock: a command that holds a lock cannot be suspended");
+        ctl_note("a command that holds a lock or keeps a key cannot be suspended");
         kill(-j->pid, SIGCONT);
     }
+}
+
+/* ---- before the job ---- */
+
+static const int interrupting[] = {SIGHUP, SIGINT, SIGTERM};
+
+/* A signal that was ignored or blocked when this process started does not interrupt it. */
+void job_block_interrupts(sigset_t *interrupts)
+{
+    sigset_t blocked;
+    sigprocmask(SIG_BLOCK, nullptr, &blocked);
+    sigemptyset(interrupts);
+    for (size_t i = 0; i < sizeof(interrupting) / sizeof(interrupting[0]); i++) {
+        struct sigaction action;
+        sigaction(interrupting[i], nullptr, &action);
+        if (action.sa_handler != SIG_IGN && !sigismember(&blocked, interrupting[i]))
+            sigaddset(interrupts, interrupting[i]);
+    }
+    sigprocmask(SIG_BLOCK, interrupts, nullptr);
+}
+
+bool job_is_interrupted(void *interrupts)
+{
+    sigset_t pending;
+    sigpending(&pending);
+    for (size_t i = 0; i < sizeof(interrupting) / sizeof(interrupting[0]); i++)
+        if (sigismember(&pending, interrupting[i]) && sigismember(interrupts, interrupting[i]))
+            return true;
+    return false;
 }
 
 /* ---- the job ---- */
@@ -180,4 +209,12 @@ bool job_end(struct job *j)
     if (j->terminal >= 0)
         close(j->terminal);
     return had_terminal;
+}
+
+void job_pass_interrupt_back(const struct job *j)
+{
+    if (!j->signalled && WIFSIGNALED(j->wait_status) && WTERMSIG(j->wait_status) == SIGINT) {
+        kill(0, SIGINT);
+        sigprocmask(SIG_SETMASK, &j->signals_before, nullptr);
+    }
 }

@@ -5,9 +5,11 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "cmd/raftkv-ctl/child.h"
 #include "cmd/raftkv-ctl/confirm.h"
 #include "cmd/raftkv-ctl/ctl.h"
 #include "cmd/raftkv-ctl/delete_range.h"
+#include "cmd/raftkv-ctl/lease/register.h"
 #include "cmd/raftkv-ctl/undo/when.h"
 #include "lib/base/check.h"
 #include "lib/base/limits.h"
@@ -82,8 +84,10 @@ static const struct opt put_options[] = {
     },
 };
 
-static int put(struct ctl *c, const char *key, struct slice value)
+static int put(struct ctl *c, const char *key, struct slice value, const char *const *command)
 {
+    if (command)
+        return register_run(c, key, value, put_life.ttl_ms, command);
     struct err err;
     enum command_condition condition = put_version > 0 ? CONDITION_VERSION
                                        : put_absent    ? CONDITION_ABSENT
@@ -117,9 +121,25 @@ static bool is_empty_file(const char *path)
            S_ISREG(file.st_mode) && file.st_size == 0;
 }
 
+/* Returns CMD, or NULL. It follows the first -- after the operands of put, of which there are `own`. An earlier --
+ * only makes those literal. */
+static const char *const *command_of_put(int own, int argc, const char *const *argv)
+{
+    const int plain = child_own_operands(argc, argv);
+    if (argc > own && plain == own)
+        return argv + own;
+    return argc > own + 1 && plain < own && strcmp(argv[own], "--") == 0 ? argv + own + 1 : nullptr;
+}
+
 static int run_put(struct ctl *c, int argc, const char *const *argv)
 {
     const char *file = put_file;
+    const int own = put_file ? 1 : 2;
+    const char *const *command = command_of_put(own, argc, argv);
+    argc = command ? own : argc;
+    if (argc > 2)
+        return command_usage(c->command, "unexpected argument \"%.64s\"; expected %s", argv[2],
+                             c->command->usage);
     if (put_file && argc == 2)
         return command_usage(c->command, "VALUE and --file cannot be combined");
     if (put_absent && put_version > 0)
@@ -127,6 +147,11 @@ static int run_put(struct ctl *c, int argc, const char *const *argv)
     put_absent |= put_version == 0 && program_option_given("if-version");
     if (put_life.ttl_ms > 0 && put_life.lease > 0)
         return command_usage(c->command, "--ttl and --lease cannot be combined");
+    if (command && put_life.ttl_ms == 0)
+        return command_usage(c->command, "a command after KEY and VALUE needs --ttl");
+    if (command && (put_absent || put_version > 0))
+        return command_usage(c->command, "a command cannot be combined with --if-absent or "
+                                         "--if-version; to exclude others, use lock");
     if (argc == 1 && !file)
         return command_usage(
             c->command, "the value is missing; give VALUE, - for standard input, or --file FILE");
@@ -137,7 +162,7 @@ static int run_put(struct ctl *c, int argc, const char *const *argv)
                              "after --, it is unclear whether - means standard input; give "
                              "--file - to store the input, or add </dev/null to store a dash");
     if (!file)
-        return put(c, argv[0], slice_str(argv[1]));
+        return put(c, argv[0], slice_str(argv[1]), command);
 
     struct err err;
     struct buf value;
@@ -148,9 +173,10 @@ static int run_put(struct ctl *c, int argc, const char *const *argv)
                        "nothing was changed, because %s is empty; to store an empty value, give '' "
                        "as VALUE",
                        strcmp(file, "-") == 0 ? "standard input" : file);
-    int status = code == 0
-                     ? put(c, argv[0], slice_of(value.data ? value.data : (uint8_t *)"", value.len))
-                     : ctl_failed(c, code, &err, nullptr);
+    int status =
+        code == 0
+            ? put(c, argv[0], slice_of(value.data ? value.data : (uint8_t *)"", value.len), command)
+            : ctl_failed(c, code, &err, nullptr);
     buf_release(&value);
     return status;
 }
@@ -159,16 +185,19 @@ const struct ctl_command put_command = {
     .command =
         {
             .name = "put",
-            .usage = "[options] KEY VALUE | KEY - | KEY --file FILE",
+            .usage = "[options] KEY VALUE [-- CMD…] | KEY - | KEY --file FILE",
             .summary = "store a value under a key, and print its version",
-            .footer = "A VALUE of - reads standard input, except after --. In scripts, use\n"
-                      "put -- \"$key\" \"$value\" or put --file - -- \"$key\".\n\n"
-                      "  raftkv-ctl put greeting hello\n"
-                      "  raftkv-ctl put page - <index.html\n",
+            .footer =
+                "A VALUE of - reads standard input, except after --. In scripts, use\n"
+                "put -- \"$key\" \"$value\" or put --file - -- \"$key\".\n"
+                "With --ttl and CMD, the key is kept while CMD runs, and deleted at the end.\n\n"
+                "  raftkv-ctl put greeting hello\n"
+                "  raftkv-ctl put page - <index.html\n"
+                "  raftkv-ctl put --ttl 10s svc/web/a 10.0.0.9:80 -- ./server\n",
             .options = put_options,
             .option_count = sizeof(put_options) / sizeof(put_options[0]),
             .operands_min = 1,
-            .operands_max = 2,
+            .operands_max = -1,
         },
     .run = run_put,
 };

@@ -10,7 +10,7 @@ static const struct ctl_scope scopes[] = {
     {"delete", "", .clusters = SCOPE_STORE},
     {"lease", "revoke", .clusters = SCOPE_STORE},
     /* These go to the first cluster that serves them, without a further round trip. */
-    {"put get delete add batch txn lock lease watch scan find ls du history diff", nullptr, .clusters = SCOPE_ANY},
+    {"put get delete add batch txn lock lease watch env scan find ls du history diff", nullptr, .clusters = SCOPE_ANY},
     /* These report on each endpoint, or contact none. */
     {"node health doctor context certs init", nullptr, .clusters = SCOPE_ANY},
 

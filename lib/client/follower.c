@@ -190,7 +190,9 @@ static void note_interruption(struct follower *f, const struct err *why)
 int follower_next(struct follower *f, struct client *c, uint64_t until_us,
                   struct client_reply *reply, struct err *err)
 {
-    const struct client_watch_options options = {.range.prefix = f->prefix,
+    const struct client_watch_options options = {.key =
+                                                     f->one_key ? f->prefix : slice_of(nullptr, 0),
+                                                 .range.prefix = f->prefix,
                                                  .no_values = f->no_values};
     follower_forget_changes(f);
     for (unsigned reads = 1;;) {

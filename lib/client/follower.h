@@ -17,6 +17,7 @@ struct follower_change {
 /* Set the first group of fields, and leave the others 0. */
 struct follower {
     struct slice prefix; /* it must outlive the follower */
+    bool one_key;        /* the prefix is the only key */
     bool no_values;
     /* Optional. It is called with the cause when an interruption begins, and with NULL when that is over. */
     void (*interrupted)(const struct err *why);

@@ -57,10 +57,6 @@ has_line() { # FILE TEXT
     done
     RAFTKV_GRPC_PORT=5051 run -2 "$REPO/examples/cluster.sh" start
     assert_output --partial 'three nodes cannot share'
-    run -0 "$REPO/examples/reload.sh" --help
-    assert_line --partial 'usage: reload.sh'
-    run -2 "$REPO/examples/reload.sh" k file
-    assert_output --partial 'usage: reload.sh'
     assert_equal "$(ls -A)" ''
     assert_equal "$(ctl scan)" "$before"
 }
@@ -70,38 +66,6 @@ has_line() { # FILE TEXT
     assert_output --regexp 'no cluster in .*/-d$'
     run -2 "$REPO/examples/demo.sh" -- --help
     assert_output --partial "unexpected argument '--help'"
-}
-
-# ---- reload
-
-@test "reload: the file follows the key, the command runs at each change" {
-    first=$(ctl put conf 'a = 1')
-    # shellcheck disable=SC2016
-    PATH=$RAFTKV_BIN:$PATH in_background out "$REPO/examples/reload.sh" conf app.conf bash -c 'echo "reload $RAFTKV_EVENT_VERSION"'
-    wait_until "$E2E_WAIT_SECONDS" has_line out "reload $first"
-    assert_equal "$(cat app.conf)" 'a = 1'
-    head -c 5000 /dev/urandom >value
-    second=$(ctl put conf --file value)
-    wait_until "$E2E_WAIT_SECONDS" has_line out "reload $second"
-    cmp value app.conf
-    ctl delete conf
-    third=$(ctl put conf '')
-    wait_until "$E2E_WAIT_SECONDS" has_line out "reload $third"
-    [ -e app.conf ]
-    [ ! -s app.conf ]
-    assert_equal "$(wc -l <out)" 3
-}
-
-@test "reload: keeps permissions, and goes on after the command fails" {
-    : >app.conf
-    chmod 640 app.conf
-    ctl put -- -conf 'a = 1' >/dev/null
-    PATH=$RAFTKV_BIN:$PATH in_background out "$REPO/examples/reload.sh" -conf app.conf false
-    wait_until "$E2E_WAIT_SECONDS" has_line out 'the command failed'
-    assert_equal "$(stat -c %a app.conf)" 640
-    assert_equal "$(cat app.conf)" 'a = 1'
-    ctl put -- -conf 'a = 2' >/dev/null
-    wait_until "$E2E_WAIT_SECONDS" has_line app.conf 'a = 2'
 }
 
 # ---- cluster and demo

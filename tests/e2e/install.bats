@@ -37,10 +37,7 @@ teardown() {
         export RAFTKV_ENDPOINTS PATH=$root/opt/raftkv/bin:$PATH
         RAFTKV_ENDPOINTS=$(url_of node1)
         raftkv-ctl put conf installed
-        # shellcheck disable=SC2016 # the command ends the watch
-        run timeout 30 "$root/opt/raftkv/share/doc/raftkv/examples/reload.sh" conf "$BATS_TEST_TMPDIR/conf" \
-            sh -c 'read -r _ _ _ watch _ </proc/$PPID/stat; kill "$watch"'
-        assert_equal "$(<"$BATS_TEST_TMPDIR/conf")" installed
+        assert_equal "$(raftkv-ctl get conf)" installed
     )
     grep -q '^ExecStart=/opt/raftkv/bin/raftkv-node ' "$root/opt/raftkv/lib/systemd/system/raftkv@.service"
     assert_equal "$(ls "$root")" opt

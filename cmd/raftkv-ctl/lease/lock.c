@@ -105,34 +105,6 @@ static void *keep_watching(void *locker)
 
 /* ---- taking and releasing ---- */
 
-static const int interrupts[] = {SIGHUP, SIGINT, SIGTERM};
-
-/* A signal that was ignored or blocked when this process started does not interrupt it. */
-static void block_interrupts(struct locker *h)
-{
-    sigset_t blocked;
-    sigprocmask(SIG_BLOCK, nullptr, &blocked);
-    sigemptyset(&h->interrupts);
-    for (size_t i = 0; i < sizeof(interrupts) / sizeof(interrupts[0]); i++) {
-        struct sigaction action;
-        sigaction(interrupts[i], nullptr, &action);
-        if (action.sa_handler != SIG_IGN && !sigismember(&blocked, interrupts[i]))
-            sigaddset(&h->interrupts, interrupts[i]);
-    }
-    sigprocmask(SIG_BLOCK, &h->interrupts, nullptr);
-}
-
-static bool is_interrupted(void *locker)
-{
-    const struct locker *h = locker;
-    sigset_t pending;
-    sigpending(&pending);
-    for (size_t i = 0; i < sizeof(interrupts) / sizeof(interrupts[0]); i++)
-        if (sigismember(&pending, interrupts[i]) && sigismember(&h->interrupts, interrupts[i]))
-            return true;
-    return false;
-}
-
 /* The client polls this between its attempts, which is when a refusal can be seen. */
 static bool tend_wait(void *locker)
 {
@@ -141,7 +113,7 @@ static bool tend_wait(void *locker)
         h->refusal_noted = true;
         ctl_note("lock %s: a node is overloaded or has too many waiters; trying again", h->shown);
     }
-    return is_interrupted(h);
+    return job_is_interrupted(&h->interrupts);
 }
 
 static int not_acquired(struct locker *h, int code, struct err *err, const char *shown)
@@ -263,15 +235,6 @@ static bool supervise(struct locker *h, struct job *job, const char *shown)
     return held;
 }
 
-/* Ctrl-C reached only CMD's group, but a script that runs this command must be interrupted too. */
-static void pass_interrupt_back(const struct job *job)
-{
-    if (!job->signalled && WIFSIGNALED(job->wait_status) && WTERMSIG(job->wait_status) == SIGINT) {
-        kill(0, SIGINT);
-        sigprocmask(SIG_SETMASK, &job->signals_before, nullptr);
-    }
-}
-
 static int run_held(struct locker *h, struct job *job, const char *shown)
 {
     pthread_t renewer, watcher;
@@ -292,7 +255,7 @@ static int run_held(struct locker *h, struct job *job, const char *shown)
         ctl_note("lock %s: not released, so it ends with its TTL: %s", shown, err.text);
     }
     if (had_terminal)
-        pass_interrupt_back(job);
+        job_pass_interrupt_back(job);
     return held ? child_exit_status(job->wait_status) : err_exit_status(ERR_UNKNOWN);
 }
 
@@ -307,9 +270,9 @@ static int run_lock(struct ctl *c, int argc, const char *const *argv)
     shown_key(argv[0], shown);
     h.shown = shown;
     lock_holder_init(&h.hold, slice_str(argv[0]), lock_ttl_ms, wake, nullptr);
-    block_interrupts(&h);
+    job_block_interrupts(&h.interrupts);
     int acquired = acquire(&h, &err), code = acquired ? acquired : prepare(&h, &err);
-    if (is_interrupted(&h))
+    if (job_is_interrupted(&h.interrupts))
         withdraw(&h, acquired, &err);
     sigprocmask(SIG_UNBLOCK, &h.interrupts, nullptr); /* an interrupt ends the process here */
     if (acquired != 0)

@@ -74,15 +74,19 @@ static void set_number(struct environment *env, const char *name, uint64_t value
     set_bytes(env, name, slice_str(text), true);
 }
 
-static void environment_init(struct environment *env, const struct reply_event *e, bool initial)
+static void environment_init(struct environment *env)
 {
-    const struct slice key = slice_of(e->item.key.data, e->item.key.len);
-    struct buf encoded;
     *env = (struct environment){};
     while (environ[env->count])
         env->count++;
     env->entries = mem_calloc(env->count + EVENT_VARIABLES + 1, sizeof(*environ));
     memcpy(env->entries, environ, env->count * sizeof(*environ));
+}
+
+static void set_event(struct environment *env, const struct reply_event *e, bool initial)
+{
+    const struct slice key = slice_of(e->item.key.data, e->item.key.len);
+    struct buf encoded;
     buf_init(&encoded, (size_t)3 * LIMIT_KEY_BYTES);
     target_encode(key, true, &encoded);
     set_bytes(env, "RAFTKV_EVENT_OP",
@@ -119,8 +123,8 @@ static int value_file(const struct buf *value)
     return fd;
 }
 
-/* If a signal has ended CMD, the watch ends too, and the guard then stops what CMD has left behind. */
-static int await_command(struct guard *guard)
+/* If a signal has ended CMD, the guard stops what that has left behind. Only a watch that goes on waits for this. */
+static int await_command(struct guard *guard, bool goes_on)
 {
     int status;
     do {
@@ -129,33 +133,43 @@ static int await_command(struct guard *guard)
     } while (WIFSTOPPED(status));
     if (!WIFSIGNALED(status))
         guard_dismiss(guard);
+    else if (goes_on)
+        guard_finish(guard);
     return child_exit_status(status);
+}
+
+/* Returns CMD's exit status, and releases the environment. */
+static int run_command(const char *const *command, struct environment *env, const struct buf *value,
+                       bool goes_on)
+{
+    const int input = value_file(value);
+    const struct guard_options options = {.kill_us = UINT64_MAX, .grace_us = GUARD_GRACE_MAX_US};
+    struct guard guard;
+    pid_t pid = input < 0 ? -1 : guard_fork(&guard, &options);
+    if (pid == 0) {
+        dup2(input, STDIN_FILENO);
+        environ = env->entries;
+        child_exec(command, guard.pid, SIGTERM);
+    }
+    if (pid < 0)
+        ctl_note("watch: cannot run the command: %s", strerror(errno));
+    const int status = pid < 0 ? EXIT_INTERNAL : await_command(&guard, goes_on);
+    if (input >= 0)
+        close(input);
+    environment_release(env);
+    return status;
 }
 
 static int run_for_event(const char *const *command, const struct reply_event *e, bool initial)
 {
     char shown[SHOWN_KEY_BYTES];
-    int input = value_file(&e->item.value), status = 0;
-    const struct guard_options options = {.kill_us = UINT64_MAX, .grace_us = GUARD_GRACE_MAX_US};
-    struct guard guard;
     struct environment env;
-    environment_init(&env, e, initial);
-    pid_t pid = input < 0 ? -1 : guard_fork(&guard, &options);
-    if (pid == 0) {
-        dup2(input, STDIN_FILENO);
-        environ = env.entries;
-        child_exec(command, guard.pid, SIGTERM);
-    }
-    if (pid < 0) {
-        ctl_note("watch: cannot run the command: %s", strerror(errno));
-        status = EXIT_INTERNAL;
-    } else if ((status = await_command(&guard)) != 0) {
+    environment_init(&env);
+    set_event(&env, e, initial);
+    const int status = run_command(command, &env, &e->item.value, false);
+    if (status != 0)
         ctl_note("watch: the command failed with status %d for %s, version %" PRIu64, status,
                  shown_bytes(slice_of(e->item.key.data, e->item.key.len), shown), e->item.version);
-    }
-    if (input >= 0)
-        close(input);
-    environment_release(&env);
     return status;
 }
 
@@ -173,10 +187,8 @@ bool handler_reader_is_gone(void)
            handler_has_reader();
 }
 
-static int print_events(const struct ctl *c, const struct reply_events *events)
+static int flush_output(void)
 {
-    for (size_t i = 0; i < events->count && !ferror(stdout); i++)
-        print_event(c, &events->events[i], events->initial);
     if (fflush(stdout) == 0 && !ferror(stdout))
         return EXIT_DONE;
     if (errno != EPIPE && !handler_reader_is_gone())
@@ -184,6 +196,26 @@ static int print_events(const struct ctl *c, const struct reply_events *events)
     __fpurge(stdout);
     clearerr(stdout);
     return HANDLER_READER_GONE;
+}
+
+static int print_events(const struct ctl *c, const struct reply_events *events)
+{
+    for (size_t i = 0; i < events->count && !ferror(stdout); i++)
+        print_event(c, &events->events[i], events->initial);
+    return flush_output();
+}
+
+int handler_run_state(const char *const *command, const struct handler_state *state)
+{
+    struct environment env;
+    if (!command) {
+        fwrite(state->text.data, 1, state->text.len, stdout);
+        return flush_output();
+    }
+    environment_init(&env);
+    set_number(&env, "RAFTKV_STATE_VERSION", state->version);
+    set_number(&env, "RAFTKV_STATE_OMITTED", state->omitted);
+    return run_command(command, &env, &state->text, true);
 }
 
 int handler_run(const struct ctl *c, const char *const *command, const struct reply_events *events)

@@ -12,16 +12,17 @@
 #include "cmd/raftkv-ctl/watch/cursor.h"
 #include "cmd/raftkv-ctl/watch/handler.h"
 #include "cmd/raftkv-ctl/watch/relay.h"
+#include "cmd/raftkv-ctl/watch/state.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/client/endpoints.h"
 #include "lib/kv/shard/shard.h"
 
-enum { RETRY_US = 250 * 1000 };
+enum { RETRY_US = 250 * 1000, SETTLE_MAX_MS = 3600 * 1000 };
 
 static const char *watch_key, *watch_from, *watch_cursor_file;
-static uint64_t watch_limit;
-static bool watch_keys_only;
+static uint64_t watch_limit, watch_settle_ms = 200;
+static bool watch_keys_only, watch_state;
 
 static const struct opt watch_options[] = {
     PREFIX_OPTION,
@@ -60,6 +61,21 @@ static const struct opt watch_options[] = {
         .type = OPT_FLAG,
         .value = &watch_keys_only,
         .help = "report events without their values",
+    },
+    {
+        .name = "state",
+        .type = OPT_FLAG,
+        .value = &watch_state,
+        .help = "report all keys as one JSON object, at the start and after changes",
+    },
+    {
+        .name = "settle",
+        .type = OPT_DURATION,
+        .value = &watch_settle_ms,
+        .argument = "DUR",
+        .help = "with --state, wait until no key has changed for this long",
+        .max = SETTLE_MAX_MS,
+        .fallback = "200ms",
     },
 };
 
@@ -360,6 +376,22 @@ static int own_operands(int argc, const char *const *argv)
     return slash && !slash[1] ? 1 : child_own_operands(argc, argv);
 }
 
+static int run_state(struct ctl *c, const char *prefix, const char *const *command)
+{
+    if (!watch_state)
+        return command_usage(c->command, "--settle needs --state");
+    if (watch_from || watch_cursor_file || watch_keys_only)
+        return command_usage(
+            c->command, "--state cannot be combined with --from, --cursor-file or --keys-only");
+    return state_watch(c, &(struct state_watch_options){.prefix = slice_str(watch_key ? watch_key
+                                                                            : prefix  ? prefix
+                                                                                      : ""),
+                                                        .one_key = watch_key != nullptr,
+                                                        .command = command,
+                                                        .settle_ms = watch_settle_ms,
+                                                        .limit = watch_limit});
+}
+
 static int run_watch(struct ctl *c, int argc, const char *const *argv)
 {
     char shown[SHOWN_KEY_BYTES];
@@ -386,6 +418,8 @@ static int run_watch(struct ctl *c, int argc, const char *const *argv)
                  shown_key(argv[0], shown));
         return EXIT_NO_SUCH_COMMAND;
     }
+    if (watch_state || program_option_given("settle"))
+        return run_state(c, prefix, f.command);
     if (watch_cursor_file && !f.command && handler_has_reader())
         return command_usage(c->command,
                              "--cursor-file cannot be used while the output is a pipe or a socket, "
@@ -424,7 +458,10 @@ const struct ctl_command watch_command = {
                       "CMD gets RAFTKV_EVENT_OP, RAFTKV_EVENT_KEY and RAFTKV_EVENT_VERSION, and "
                       "reads the value\n"
                       "from standard input. The watch ends if CMD fails, and moves to another node "
-                      "if its own fails.\n\n"
+                      "if its own fails.\n"
+                      "With --state, CMD reads all keys as a JSON object instead, and is run again "
+                      "if it fails.\n\n"
+                      "  raftkv-ctl watch svc/web/ --state --settle 1s -- ./render-and-reload\n"
                       "  raftkv-ctl watch cfg/ --from 0 --cursor-file cfg.pos -- ./apply.sh\n",
             .options = watch_options,
             .option_count = sizeof(watch_options) / sizeof(watch_options[0]),

@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from delays import reaches_command
 from stores import BIN, ENVIRONMENT, TOOLS, Counts, Etcd, Store, Stores, Work, run
 
 RANGE, TXN = "etcdserverpb.KV/Range", "etcdserverpb.KV/Txn"
@@ -361,6 +362,20 @@ def starts(s: Stores) -> Iterator[Row]:
     yield Row(f"start of {s.raftkv.members} with brief listening", {name: s[name].start for name in names}, "wall")
 
 
+def watched_changes(s: Stores) -> Iterator[Row]:
+    def put(number: int) -> bytes:
+        return ask(s.raftkv, "PUT", "/kv/cfg/a", str(number).encode())
+
+    def put_etcd(_number: int) -> bytes:
+        return ask(s.etcd, "POST", "/v3/kv/put", b'{"key": "Y2ZnL2E=", "value": "MQ=="}')  # cfg/a in base64
+
+    works = {
+        "raftkv": reaches_command(s.raftkv, put, 0.05, "cfg/", "--state", "--settle", "50ms"),
+        "etcd": reaches_command(s.etcd, put_etcd, 0, "--prefix", "cfg/"),
+    }
+    yield Row("raftkv-ctl watch --state: from a write to CMD, less the settling time", works, "delay")
+
+
 def groups(inputs: Inputs, keys: int) -> list[Group]:
     def given(rows: Callable[..., Iterator[Row]], *arguments: object) -> Callable[[Stores], Iterator[Row]]:
         return functools.partial(rows, inputs, *arguments)
@@ -373,6 +388,7 @@ def groups(inputs: Inputs, keys: int) -> list[Group]:
         Group(requests),
         Group(requests, 3),
         Group(given(coordination), 3),
+        Group(watched_changes),
         Group(given(large_values)),
         Group(given(whole_store, inputs.about(10_000))),
         Group(given(whole_store, inputs.about(keys))),

@@ -15,7 +15,7 @@ BIN = Path(os.environ.get("RAFTKV_BIN", "build/bin")).resolve()
 TOOLS = Path(os.environ.get("RAFTKV_TEST_TOOLS", "build/tests/tools")).resolve()
 ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith(("RAFTKV_", "ETCD"))}
 
-Counts = Literal["all", "servers", "client", "wall"]
+Counts = Literal["all", "servers", "client", "wall", "delay"]
 Work = Callable[[], int]  # returns the number of operations that it has done
 
 
@@ -54,6 +54,7 @@ class Store:
         self.environment = ENVIRONMENT
         self.scheme = "https" if tls else "http"
         self.processes: list[subprocess.Popen[bytes]] = []
+        self.delays = 0.0  # the sum of those that works have measured
 
     def server(self, member: int) -> list[object]:
         raise NotImplementedError
@@ -127,6 +128,7 @@ class Store:
             "servers": self.servers_cpu,
             "client": clients_cpu,
             "wall": time.monotonic,
+            "delay": lambda: self.delays,
         }
         if counts == "wall":
             self.stop()
