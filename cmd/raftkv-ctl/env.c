@@ -30,7 +30,7 @@ static const char *const unsafe_names[] = {
     "COREPACK_*", "BUN_*", "DENO_*", "PERL*", "RUBY*", "GEM_*", "BUNDLE_*", "BUNDLER_*", "PHP*", "LUA_*",
     "TCL*", "AWKPATH", "AWKLIBPATH", "R_*", "JULIA_*", "ERL_*", "ELIXIR_*", "*JAVA*", "JDK_*", "JRE_HOME",
     "JVM_*", "CLASSPATH", "*_OPTS", "DOTNET_*", "CORECLR_*", "COMPlus_*", "MONO_*",
-    "ASPNETCORE_HOSTINGSTARTUPASSEMBLIES",
+    "ASPNETCORE_HOSTING*",
     /* tools that run a command which a variable names */
     "GIT_*", "SSH_*", "*ASKPASS", "EDITOR", "VISUAL", "*PAGER", "BROWSER", "LESS*", "VIMINIT", "EXINIT",
     "MAKEFLAGS", "GNUMAKEFLAGS", "MAKEFILES", "GOFLAGS", "TAR_OPTIONS", "RSYNC_RSH", "RSYNC_CONNECT_PROG",

@@ -1,11 +1,13 @@
 #!/usr/bin/env bats
 # watch --state, put --ttl with a command, and env.
-# shellcheck disable=SC2016,SC2030,SC2031,SC2154
+# shellcheck disable=SC2016,SC2030,SC2031,SC2034,SC2154
 
 load helper
 load ctl_jobs
 load etcd
 load auth
+load mirror
+load shard
 
 export RAFTKV_TIMEOUT=30s
 
@@ -186,6 +188,26 @@ serve() { # VALUE [OPTION…]
     run -6 secure_ctl "$writer" put --ttl 1h svc/a v -- touch ran
     run -6 secure_ctl "$writer" watch svc/ --state -- touch ran
     run -6 secure_ctl "$writer" env svc/ -- touch ran
+    [ ! -e ran ]
+}
+
+# bats test_tags=full
+@test "put with CMD and state: both follow their keys to another shard, and a prefix that spans shards is refused" {
+    two_clusters
+    RAFTKV_ENDPOINTS=$(site_urls a)
+    serve ours
+    local registered=$job
+    in_background states raftkv-ctl watch svc/ --state
+    await last_state_is '{"svc/a":"ours"}'
+    move b --start m --yes
+    at b put svc/b theirs
+    at b delete svc/a
+    await last_state_is '{"svc/a":"ours","svc/b":"theirs"}'
+    kill -TERM "$registered"
+    ends_with 143 "$registered"
+    run -1 at b get svc/a
+    run ! at a watch --state -- touch ran
+    assert_output --partial 'within one shard'
     [ ! -e ran ]
 }
 
