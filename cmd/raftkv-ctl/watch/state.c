@@ -26,17 +26,24 @@ struct state_watch {
     struct follower follower;
     uint64_t due_us;    /* when the state is passed on, unless it changes before */
     uint64_t latest_us; /* when it is passed on in any case */
+    uint64_t encode_us; /* when it is encoded in advance, which keeps a large one from being late */
     unsigned retry_s;
     uint64_t handled;
+    struct handler_state next; /* its text is empty until the present state has been encoded */
+    struct slice first_omitted;
     struct handler_state last; /* its text is empty unless the last run has succeeded */
 };
 
 /* A JSON string cannot hold arbitrary bytes. Replacing them would hand CMD a value that nobody has written, and
  * failing would let one key stop the updates of all others. */
-static struct handler_state encode(const struct follower *f, struct slice *first_omitted)
+static void encode(struct state_watch *w)
 {
-    struct handler_state state = {.version = f->version};
-    struct buf *text = &state.text;
+    const struct follower *f = &w->follower;
+    struct buf *text = &w->next.text;
+    w->encode_us = NEVER;
+    if (text->len > 0)
+        return;
+    w->next = (struct handler_state){.version = f->version};
     buf_init(text, SIZE_MAX / 8);
     ASSERT(buf_append_byte(text, '{') == 0);
     for (size_t i = 0; i < f->count; i++) {
@@ -46,11 +53,10 @@ static struct handler_state encode(const struct follower *f, struct slice *first
             ASSERT((text->len == 1 || buf_append_byte(text, ',') == 0) &&
                    json_quote(key, text) == 0 && buf_append_byte(text, ':') == 0 &&
                    json_quote(value, text) == 0);
-        else if (state.omitted++ == 0)
-            *first_omitted = key;
+        else if (w->next.omitted++ == 0)
+            w->first_omitted = key;
     }
     ASSERT(buf_append_str(text, "}\n") == 0);
-    return state;
 }
 
 static void schedule_retry(struct state_watch *w, int status)
@@ -67,9 +73,10 @@ static void schedule_retry(struct state_watch *w, int status)
 static int pass_on(struct state_watch *w)
 {
     char shown[SHOWN_KEY_BYTES];
-    struct slice omitted = {};
     struct handler_state former = w->last;
-    w->last = encode(&w->follower, &omitted);
+    encode(w);
+    w->last = w->next;
+    w->next = (struct handler_state){};
     w->due_us = w->latest_us = NEVER;
     const bool same = w->last.omitted == former.omitted &&
                       slice_compare(slice_of(w->last.text.data, w->last.text.len),
@@ -79,7 +86,7 @@ static int pass_on(struct state_watch *w)
         return EXIT_DONE;
     if (w->last.omitted > 0)
         ctl_note("watch: omitting %s, because the key or its value is not UTF-8 (%zu in all)",
-                 shown_bytes(omitted, shown), w->last.omitted);
+                 shown_bytes(w->first_omitted, shown), w->last.omitted);
     const int status = handler_run_state(w->options->command, &w->last);
     if (status == EXIT_DONE) {
         w->retry_s = 0;
@@ -98,6 +105,8 @@ static void note_change(struct state_watch *w, bool is_first)
     const uint64_t patience_ms = is_first ? 0 : MAX(PATIENCE_SETTLES * settle_ms, PATIENCE_MIN_MS);
     w->latest_us = MIN(w->latest_us, now_us + patience_ms * 1000);
     w->due_us = MIN(w->latest_us, now_us + settle_ms * 1000);
+    w->encode_us = now_us + settle_ms * 1000 / 2;
+    buf_release(&w->next.text);
 }
 
 /* An attempt to connect must not hold back a state that is due. */
@@ -120,7 +129,8 @@ static int step(struct ctl *c, struct state_watch *w)
 {
     struct err err;
     const bool is_first = !w->follower.items;
-    const int code = follower_next(&w->follower, c->client, w->due_us, &c->reply, &err);
+    const int code =
+        follower_next(&w->follower, c->client, MIN(w->encode_us, w->due_us), &c->reply, &err);
     if (!w->options->command && handler_reader_is_gone())
         return HANDLER_READER_GONE;
     if (code == 0) {
@@ -130,6 +140,8 @@ static int step(struct ctl *c, struct state_watch *w)
             err_prefix(&err, "--state needs a prefix within one shard");
         return ctl_failed(c, code, &err, nullptr);
     }
+    if (code != 0 && clock_now_us() >= w->encode_us)
+        encode(w);
     return clock_now_us() >= (code == 0 ? w->latest_us : w->due_us) ? pass_on(w) : EXIT_DONE;
 }
 
@@ -140,7 +152,8 @@ int state_watch(struct ctl *c, const struct state_watch_options *options)
                                          .one_key = options->one_key,
                                          .interrupted = note_interruption},
                             .due_us = NEVER,
-                            .latest_us = NEVER};
+                            .latest_us = NEVER,
+                            .encode_us = NEVER};
     int status = options->command ? child_check(c, options->command[0]) : EXIT_DONE;
     child_export(c);
     if (!options->command)
@@ -149,6 +162,7 @@ int state_watch(struct ctl *c, const struct state_watch_options *options)
     while (status == EXIT_DONE && (options->limit == 0 || w.handled < options->limit))
         status = step(c, &w);
     follower_release(&w.follower);
+    buf_release(&w.next.text);
     buf_release(&w.last.text);
     client_set_stop(c->client, nullptr, nullptr);
     return status == HANDLER_READER_GONE ? EXIT_DONE : status;
