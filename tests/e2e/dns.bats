@@ -162,7 +162,8 @@ peer_gets() { # STATUS CERTIFICATE
     peer_gets 200 known
     dns_says 127.0.0.1
     eventually is_content m1
-    echo 127.0.0.9 >fallback.new && mv fallback.new fallback
+    echo 127.0.0.9 >fallback.new
+    mv fallback.new fallback
     dns_says "$SERVFAIL"
     eventually warns m1
     peer_gets 200 known
