@@ -46,7 +46,7 @@ for goal in "${@:-test}"; do
     fuzz) packages+=("${for_fuzz[@]}") ;;
     bench | bench-matrix) packages+=("${for_bench[@]}") ;;
     bench-peers) packages+=("${for_bench[@]}" "${for_go[@]}" iproute2 redis-tools) redis=yes ;;
-    bench-wide) packages+=("${for_bench[@]}" etcd-client python3-grpcio redis-tools) redis=yes ;;
+    bench-wide) packages+=("${for_bench[@]}" etcd-client python3-grpcio redis-tools e2fsprogs mount util-linux) redis=yes ;;
     test-all) packages+=("${for_lint[@]}" "${for_fuzz[@]}" "${for_package[@]}" "${for_etcd_clients[@]}" "${for_buckets[@]}" "${for_bench[@]}") etcd_clients=yes script_linters=yes ;&
     *) packages+=("${for_tests[@]}") servers=yes ;;
     esac

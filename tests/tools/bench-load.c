@@ -2,7 +2,7 @@
  * The load generator of `make bench-peers`. It gives RaftKV, etcd and Redis the same keys in the same order, and measures
  * all of them in the same way.
  *
- *     bench-load [--large] PORT STORE OPERATION CONNECTIONS SECONDS [RATE]
+ *     bench-load [--large | --given] PORT STORE OPERATION CONNECTIONS SECONDS [RATE]
  *
  * `workloads` lists the stores and their operations. There are 100,000 keys of 16 bytes in a shuffled order, with values of
  * 100 equal bytes. Each connection to 127.0.0.1:PORT sends its next request when it has the last reply, but all of them
@@ -10,6 +10,9 @@
  *
  * With --large, there are 2,000,000 random keys, and the values that are written are random text. Each request chooses a key
  * at random. If SECONDS is 0, the keys are used in ascending order instead, which fills a store fastest.
+ *
+ * With --given, standard input has the requests in the store's protocol, each after its length in four bytes, big-endian.
+ * Each is sent once, and OPERATION only selects the method of gRPC, and whether the reply must contain those 100 equal bytes.
  *
  * A latency lasts from the sending of a request to the end of its reply, and each request counts once. With RATE it begins when
  * the request is due, so that it includes the wait for a connection. The result is a line
@@ -80,6 +83,8 @@ static const struct workload {
     {"grpc", "put", TEXT("\0\0\0\0\x78\x0a\x10"), TEXT("\x12\x64" VALUE),
      .method = "/raftkv.v1.RaftKVService/Put"},
     {"etcd", "get", TEXT("\0\0\0\0\x12\x0a\x10"), TEXT(""), .method = "/etcdserverpb.KV/Range"},
+    {"etcd", "txn-get", TEXT("\0\0\0\0\x16\x12\x14\x0a\x12\x0a\x10"), TEXT(""),
+     .method = "/etcdserverpb.KV/Txn"},
     {"etcd", "put", TEXT("\0\0\0\0\x78\x0a\x10"), TEXT("\x12\x64" VALUE),
      .method = "/etcdserverpb.KV/Put"},
     {"etcd", "batch", TEXT("\0\0\0\x30\x70\x12\x7a\x12\x78\x0a\x10"), TEXT("\x12\x64" VALUE),
@@ -96,6 +101,7 @@ static struct {
     struct prng prng;
     char text[TEXT_BYTES];
 } large;
+static bool given;
 
 static void require(bool succeeded, const char *what)
 {
@@ -316,11 +322,20 @@ static void connect_to(struct connection *c, uint16_t port, int epoll)
         grpc_begin(c);
 }
 
-static void send_request(struct connection *c, uint64_t due_us)
+static void read_request(struct connection *c)
+{
+    static uint8_t data[MESSAGE_BYTES];
+    uint32_t len = 0;
+    require(fread(&len, sizeof(len), 1, stdin) == 1, "the input ends within a request");
+    len = ntohl(len);
+    require(len <= sizeof(data), "a request is too long");
+    require(fread(data, len, 1, stdin) == 1 && buf_append(&c->request, data, len) == 0,
+            "the input ends within a request");
+}
+
+static void make_request(struct connection *c)
 {
     int code = 0;
-    buf_clear(&c->request);
-    buf_clear(&c->reply);
     for (unsigned i = 0; i <= workload->further_keys; i++) {
         const struct slice before = i == 0 ? workload->head : workload->joint;
         code |= buf_append(&c->request, before.data, before.len);
@@ -330,6 +345,13 @@ static void send_request(struct connection *c, uint64_t due_us)
     require(code == 0, "a request is too long");
     if (large.on)
         vary_values(&c->request);
+}
+
+static void send_request(struct connection *c, uint64_t due_us)
+{
+    buf_clear(&c->request);
+    buf_clear(&c->reply);
+    (given ? read_request : make_request)(c);
     c->sent_us = due_us > 0 ? due_us : clock_now_us();
     if (c->session)
         grpc_call(c);
@@ -347,6 +369,8 @@ struct run {
 static uint64_t next_due_us(const struct run *r, uint64_t now_us)
 {
     const uint64_t key_count = large.on ? LARGE_KEYS : KEYS;
+    if (given && ungetc(getchar(), stdin) == EOF)
+        return UINT64_MAX;
     if (r->seconds > 0 ? now_us >= r->began_us + r->seconds * 1000000 : keys_sent >= key_count)
         return UINT64_MAX;
     return r->began_us + (r->rate > 0 ? r->sent * 1000000 / r->rate : 0);
@@ -393,7 +417,8 @@ int main(int argc, char **argv)
 {
     static struct run r;
     large.on = argc > 1 && strcmp(argv[1], "--large") == 0;
-    if (large.on) {
+    given = argc > 1 && strcmp(argv[1], "--given") == 0;
+    if (large.on || given) {
         argc--;
         argv++;
     }
@@ -405,8 +430,8 @@ int main(int argc, char **argv)
         opt_parse_uint(argv[4], &r.connections) != 0 || r.connections == 0 ||
         r.connections > CONNECTIONS_MAX || opt_parse_uint(argv[5], &r.seconds) != 0 ||
         (argc == 7 && opt_parse_uint(argv[6], &r.rate) != 0)) {
-        fprintf(stderr,
-                "usage: bench-load [--large] PORT STORE OPERATION CONNECTIONS SECONDS [RATE]\n");
+        fprintf(stderr, "usage: bench-load [--large | --given] PORT STORE OPERATION CONNECTIONS "
+                        "SECONDS [RATE]\n");
         return 2;
     }
     if (large.on)

@@ -13,6 +13,10 @@ import sys
 import tempfile
 from pathlib import Path
 
+import cold
+import indexes
+import latency
+import tools
 from rows import Inputs, Row, groups
 from stores import Stores
 
@@ -48,7 +52,9 @@ def main() -> None:
     results = []
     with tempfile.TemporaryDirectory(prefix="raftkv-wide.") as folder:
         inputs = Inputs(random.Random(seed), Path(folder))
-        for group in groups(inputs, int(os.environ.get("KEYS") or 200_000)):
+        keys = int(os.environ.get("KEYS") or 200_000)
+        further = [group for module in (latency, indexes, tools, cold) for group in module.groups(inputs, keys)]
+        for group in groups(inputs, keys) + further:
             with Stores(Path(folder), group.members, group.tls) as stores:
                 for row in group.rows(stores):
                     if wanted.search(row.name):

@@ -15,8 +15,9 @@ BIN = Path(os.environ.get("RAFTKV_BIN", "build/bin")).resolve()
 TOOLS = Path(os.environ.get("RAFTKV_TEST_TOOLS", "build/tests/tools")).resolve()
 ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith(("RAFTKV_", "ETCD"))}
 
-Counts = Literal["all", "servers", "client", "wall", "delay"]
-Work = Callable[[], int]  # returns the number of operations that it has done
+Counts = Literal["all", "servers", "client", "wall", "delay", "elapsed", "P99"]
+# It returns the number of operations that it has done, or for "elapsed" and "P99" its own figure in nanoseconds.
+Work = Callable[[], int]
 
 
 def run(*command: object, given: Path | None = None, keep: bool = False) -> bytes:
@@ -78,7 +79,7 @@ class Store:
     def start(self) -> int:
         if self.processes:
             return 1
-        self.folder.mkdir()
+        self.folder.mkdir(exist_ok=True)
         with (self.folder / "log").open("wb") as log:
             self.processes = [
                 subprocess.Popen(
@@ -92,6 +93,12 @@ class Store:
                 sys.exit(f"bench-wide: a server does not start:\n{(self.folder / 'log').read_text()}")
             time.sleep(0.005)
         return 1
+
+    def halt(self) -> None:
+        """Shuts the servers down, and keeps their files. They start again only once `processes` is cleared."""
+        for process in self.processes:
+            process.terminate()
+            process.wait()
 
     def stop(self) -> None:
         for process in self.processes:
@@ -134,6 +141,8 @@ class Store:
             self.stop()
         else:
             self.start()
+        if counts not in clocks:
+            return work() / 1e9
         before = clocks[counts]()
         operations = work()
         return (clocks[counts]() - before) / operations
