@@ -705,6 +705,7 @@ static struct get {
 } gets[COLD_KEYS];
 
 static unsigned gets_ended, gets_awaited;
+static kv_version gets_at; /* 0: the present */
 
 static void cold_key(size_t row, char key[32])
 {
@@ -718,7 +719,8 @@ static void get_evaluate(struct replica_request *r, struct state *state)
     struct err err;
     char key[32];
     cold_key((size_t)(g - gets) * COLD_STRIDE, key);
-    g->code = state_get(state, slice_str(key), &row, &err);
+    g->code = gets_at > 0 ? state_get_at(state, slice_str(key), gets_at, &row, &err)
+                          : state_get(state, slice_str(key), &row, &err);
     g->version = row.version;
 }
 
@@ -773,6 +775,21 @@ static void reopen(void)
 }
 
 /* Leaves all rows in kv.db, and none of them in a cache. */
+static void cool(void)
+{
+    disk.on = false;
+    applies_await();
+    machine_flush_soon(f.machine, f.posted);
+    number_when_tidy("SELECT 1");
+    reopen();
+    REQUIRE(store_file_bytes(data_dir_path(f.dir), "kv.1.db") < (uint64_t)COLD_PAGES * PAGE_BYTES);
+    for (size_t i = 0; i < COLD_PAGES; i++)
+        disk.cached[i] = disk.begun[i] = false;
+    disk.tries = disk.begun_count = disk.unannounced = 0;
+    disk.forgets = disk.fails = disk.unsupported = false;
+    disk.on = true;
+}
+
 static void begin_cold(void)
 {
     static const uint8_t value[COLD_VALUE_BYTES];
@@ -787,16 +804,7 @@ static void begin_cold(void)
         c.value = slice_of(value, sizeof(value));
         post(c);
     }
-    applies_await();
-    machine_flush_soon(f.machine, f.posted);
-    number_when_tidy("SELECT 1");
-    reopen();
-    REQUIRE(store_file_bytes(data_dir_path(f.dir), "kv.1.db") < (uint64_t)COLD_PAGES * PAGE_BYTES);
-    for (size_t i = 0; i < COLD_PAGES; i++)
-        disk.cached[i] = disk.begun[i] = false;
-    disk.tries = disk.begun_count = disk.unannounced = 0;
-    disk.forgets = disk.fails = disk.unsupported = false;
-    disk.on = true;
+    cool();
 }
 
 static void end_cold(void)
@@ -829,6 +837,30 @@ static void cold_reads_overlap(void)
     gets_await(COLD_KEYS);
     CHECK_EQ(machine_disk_waits_since_us(f.machine), UINT64_MAX);
     gets_check(COLD_KEYS, 1);
+    CHECK_EQ(disk.unannounced, 0);
+    end_cold();
+}
+
+/* Each read needs the block of its key, and then one of the history. */
+static void cold_reads_of_the_past(void)
+{
+    char key[32];
+    begin_cold();
+    disk.on = false;
+    gets_at = f.posted;
+    for (size_t i = 0; i < COLD_KEYS; i++) {
+        cold_key(i * COLD_STRIDE, key);
+        post(make_put(key, "newer"));
+    }
+    cool();
+    gets_post(COLD_KEYS, true);
+    gets_await(COLD_KEYS);
+    gets_at = 0;
+    for (size_t i = 0; i < COLD_KEYS; i++) {
+        CHECK_EQ(gets[i].code, 0);
+        CHECK_EQ(gets[i].version, i * COLD_STRIDE + 2);
+    }
+    CHECK(gets[0].read.restarts >= 2);
     CHECK_EQ(disk.unannounced, 0);
     end_cold();
 }
@@ -948,6 +980,7 @@ static const struct test_case cases[] = {
     {"long applies are followed by a long slice of reads", reads_get_their_share},
     {"a read passes bulky ones", bulky_reads_are_passed},
     {"reads of the disk overlap up to a limit, and applies pass them", cold_reads_overlap},
+    {"a read of the past is put aside for the history too", cold_reads_of_the_past},
     {"reads from the page cache start no thread", warm_reads_need_no_waiter},
     {"a read waits for the disk itself if restarting is impossible or futile",
      reads_that_wait_themselves},

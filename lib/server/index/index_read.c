@@ -202,12 +202,15 @@ static int take_cursor(struct lookup_read *l, const struct api_scan *a, struct e
     return code ? code : scan_check_choices(a, l->query.reverse, l->query.keys_only, err);
 }
 
+/* A later page is not restartable, because a restart would lose the former rows that the page before it has left. */
 void lookup_serve(struct server *s, struct api_call *call)
 {
+    static const struct read_kind first_page = {evaluate_page, respond_lookup, lookup_free,
+                                                .restartable = true, .of_keys = true};
     static const struct read_kind page = {evaluate_page, respond_lookup, lookup_free,
                                           .of_keys = true, .version = version_of};
     static const struct read_kind count = {evaluate_count, respond_lookup, lookup_free,
-                                           .of_keys = true};
+                                           .restartable = true, .of_keys = true};
     const struct api_request *q = &call->request;
     struct state_scan limits;
     struct err err;
@@ -224,7 +227,11 @@ void lookup_serve(struct server *s, struct api_call *call)
         return;
     }
     l->keeps_version &= !q->segment.given; /* the node that merges the pages keeps the versions */
-    kv_read_submit(s, call, q->op == API_COUNT ? &count : &page, l);
+    kv_read_submit(s, call,
+                   q->op == API_COUNT    ? &count
+                   : q->scan.cursor.data ? &page
+                                         : &first_page,
+                   l);
 }
 
 /* ---- the list of indexes ---- */

@@ -12,6 +12,7 @@ struct txn_query {
     struct apply_result result;
     struct buf steps;
     struct delete_cost cost, *cost_out; /* the latter is written on the event loop */
+    bool admitted;                      /* as a large transaction */
 };
 
 static struct txn_query *query_new(struct slice steps)
@@ -49,7 +50,8 @@ static struct buf *results_of(struct kv_read *r)
 
 /* ---- a transaction that only reads ---- */
 
-/* A large one occupies the state machine's thread, which is then left to other work for as long. */
+/* A large one occupies the state machine's thread, which is then left to other work for as long. It is put aside for the
+ * disk only once, because it would repeat all that work, and is not refused for the rest that it has caused itself. */
 static int evaluate_txn(struct kv_read *r, struct state *state, struct err *err)
 {
     static thread_local uint64_t rest_until_us;
@@ -59,9 +61,11 @@ static int evaluate_txn(struct kv_read *r, struct state *state, struct err *err)
     if (code != 0 || query->result.status != ERR_TOO_LARGE)
         return code;
     uint64_t began_us = clock_now_us();
-    if (began_us < rest_until_us &&
+    if (!query->admitted && began_us < rest_until_us &&
         command_passes_keys(&(struct command){.op = COMMAND_TXN, .steps = steps}))
         return err_set(err, ERR_OVERLOADED, TRIAL_BUSY);
+    query->admitted = true;
+    r->work.restartable = false;
     code = txn_read(state, steps, &query->result, results_of(r), err);
     uint64_t now_us = clock_now_us(), took_us = now_us - began_us;
     if (began_us >= rest_until_us)
@@ -91,8 +95,8 @@ static bool touches(const struct kv_read *r, const struct gap *gap)
 
 void txn_read_submit(struct server *s, struct api_call *call)
 {
-    static const struct read_kind kind = {evaluate_txn, respond_txn, query_free, .of_keys = true,
-                                          .touches = touches};
+    static const struct read_kind kind = {evaluate_txn,        respond_txn,     query_free,
+                                          .restartable = true, .of_keys = true, .touches = touches};
     kv_read_submit(s, call, &kind, query_new(call->request.command.command->steps));
 }
 

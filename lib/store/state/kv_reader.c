@@ -353,17 +353,15 @@ bool kv_reader_await(struct kv_reader *r, const struct kv_miss *miss)
     return readable;
 }
 
-static void watch_begin(const struct table *t)
+static void watch_begin(struct kv_reader *r)
 {
-    struct kv_reader *r = t->reader;
     r->cold.met = false;
-    cold_read_watch(r->watches && t == &r->rows ? &r->cold : nullptr);
+    cold_read_watch(r->watches ? &r->cold : nullptr);
 }
 
 /* A read that has yielded keeps the transaction, because beginning one costs several times as much as finding a key. */
-static int watch_end(const struct table *t, int code, struct err *err)
+static int watch_end(struct kv_reader *r, int code, struct err *err)
 {
-    struct kv_reader *r = t->reader;
     cold_read_watch(nullptr);
     if (!r->cold.met)
         return outcome(r, code);
@@ -425,9 +423,9 @@ static int reader_get(void *self, struct slice key, bool with_value, struct row 
     if (code)
         return code;
     t->point.with_value = with_value;
-    watch_begin(t);
+    watch_begin(t->reader);
     code = kv_rows_get(t->point.rows, key, with_value ? KV_PARTS_VALUE : KV_PARTS_BARE, &s, err);
-    return watch_end(t, row_give(t, &t->point, code, &s, row, err), err);
+    return watch_end(t->reader, row_give(t, &t->point, code, &s, row, err), err);
 }
 
 /* SQLite must copy the key of a cursor, which outlives the call that begins it. */
@@ -458,9 +456,9 @@ static int reader_next(void *self, struct row *row, struct err *err)
 {
     struct table *t = self;
     struct kv_stored s;
-    watch_begin(t);
+    watch_begin(t->reader);
     int code = kv_rows_next(t->cursor.rows, &s, err);
-    return watch_end(t, row_give(t, &t->cursor, code, &s, row, err), err);
+    return watch_end(t->reader, row_give(t, &t->cursor, code, &s, row, err), err);
 }
 
 static void reader_hide(void *self, state_has_newer *has, const void *argument)
@@ -509,12 +507,14 @@ static int history_seek(void *self, kv_version version, struct slice key, struct
     bind_copy(e->blocks, key);
     bind_version(e->blocks, version);
     e->open = true;
+    watch_begin(r);
     code = next_block(r, err);
     const struct row *row = &e->event.now.row;
     while (code == 0 && kv_event_order(row->version, row->key, version, key) < 0)
         code = next_event(r, err);
     e->waiting = code == 0;
-    return code == ERR_NOT_FOUND ? 0 : outcome(r, code);
+    code = watch_end(r, code, err);
+    return code == ERR_NOT_FOUND ? 0 : code;
 }
 
 static int history_next(void *self, struct event *event, struct err *err)
@@ -523,11 +523,12 @@ static int history_next(void *self, struct event *event, struct err *err)
     struct events *e = &r->events;
     if (!e->open)
         return ERR_NOT_FOUND;
+    watch_begin(r);
     int code = e->waiting ? 0 : next_event(r, err);
     e->waiting = false;
     if (code == 0)
         *event = kv_event_plain(&e->event);
-    return outcome(r, code);
+    return watch_end(r, code, err);
 }
 
 static int history_values(void *self, unsigned parts, struct event *event, struct err *err)
@@ -536,11 +537,12 @@ static int history_values(void *self, unsigned parts, struct event *event, struc
     struct events *e = &r->events;
     int code = 0;
     ASSERT(e->open && !e->waiting);
+    watch_begin(r);
     if ((parts & EVENT_VALUE) && e->event.now.value_id)
         code = large_read(r, &e->large, e->event.now.value_id, &event->row.value, err);
     if (code == 0 && (parts & EVENT_FORMER) && e->event.former.value_id)
         code = large_read(r, &e->large_former, e->event.former.value_id, &event->former.value, err);
-    return outcome(r, code);
+    return watch_end(r, code, err);
 }
 
 static int history_landmark(void *self, struct slice key, kv_version after, kv_version *version,
@@ -553,13 +555,14 @@ static int history_landmark(void *self, struct slice key, kv_version after, kv_v
     if (after >= INT64_MAX)
         return ERR_NOT_FOUND;
     struct kv_stored s;
+    watch_begin(r);
     kv_rows_seek_landmark(r->events.landmarks, key, after + 1);
     code = kv_rows_next(r->events.landmarks, &s, err);
     if (code == 0 && slice_compare(s.row.key, key) != 0)
         code = ERR_NOT_FOUND;
     if (code == 0)
         *version = s.row.version;
-    return outcome(r, code);
+    return watch_end(r, code, err);
 }
 
 static int history_landmark_key(void *self, struct slice from, bool reverse, struct slice *key,
@@ -570,6 +573,7 @@ static int history_landmark_key(void *self, struct slice from, bool reverse, str
     if (code || !format_has(r->format, FEATURE_SYSTEM_TABLE))
         return code ? code : ERR_NOT_FOUND;
     struct kv_stored s;
+    watch_begin(r);
     kv_rows_seek(r->events.landmarks, from, reverse, KV_PARTS_BARE);
     code = kv_rows_next(r->events.landmarks, &s, err);
     if (code == 0) {
@@ -579,7 +583,7 @@ static int history_landmark_key(void *self, struct slice from, bool reverse, str
         else
             *key = slice_of(memcpy(r->events.key, found.data, found.len), found.len);
     }
-    return outcome(r, code);
+    return watch_end(r, code, err);
 }
 
 static int history_last_delete(void *self, struct slice low, struct slice high, kv_version *version,
