@@ -28,7 +28,7 @@ def require(succeeded: bool, what: str) -> None:
 
 
 def mount_slow_disk(folder: Path, size: int, cleanup: contextlib.ExitStack) -> Path:
-    """The mounts are in a private namespace, and the loop device ends with its mount, so a kill leaves neither behind."""
+    """The mounts are in a private namespace, and the loop device ends with its mount, so a kill leaves neither."""
     image, served, mounted = folder / "image", folder / "served", folder / "slow"
     served.touch()
     mounted.mkdir()

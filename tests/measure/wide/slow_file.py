@@ -1,7 +1,7 @@
 """Serves a file through FUSE, and answers each read after 1 ms: slow_file.py DESCRIPTOR IMAGE
 
-DESCRIPTOR is that of /dev/fuse for a mount whose root is the file. The program ends with that mount. It speaks the protocol
-of fuse(4) itself, because a server with a thread for each read spends the cores that the stores are to be timed on.
+DESCRIPTOR is that of /dev/fuse for a mount whose root is the file. The program ends with that mount. It speaks the
+protocol of fuse(4) itself, so that hundreds of reads can wait at once without a thread for each.
 """
 
 import collections
