@@ -10,11 +10,29 @@
 extern const char *malloc_conf;
 const char *malloc_conf = "dirty_decay_ms:-1,muzzy_decay_ms:-1,thp:always";
 
+/* clang-format off */
 static const struct program_command *const commands[] = {
-    &sim_command,    &nodes_command,   &scenario_command, &explore_command,  &mirror_command,
-    &shards_command, &history_command, &run_command,      &replicas_command, &data_command,
-    &replay_command, &recover_command, &backup_command,   nullptr,
+    PROGRAM_HEADING("Commands for your data"),
+    &backup_command,
+    &replicas_command,
+    &data_command,
+    &replay_command,
+    &recover_command,
+
+    PROGRAM_HEADING("Commands for testing your programs and machines"),
+    &run_command,
+    &history_command,
+
+    PROGRAM_HEADING("Commands for RaftKV's developers"),
+    &sim_command,
+    &nodes_command,
+    &scenario_command,
+    &explore_command,
+    &mirror_command,
+    &shards_command,
+    nullptr,
 };
+/* clang-format on */
 
 static const char footer[] =
     "Exit codes: 0 done, 2 usage, 3 a recovery is incomplete, 9 a check found a violation,\n"

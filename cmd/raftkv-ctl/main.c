@@ -16,51 +16,66 @@
 
 enum { TIMEOUT_DEFAULT_MS = 5000, TIMEOUT_COMPLETE_MS = 500, TIMEOUT_MAX_MS = 60000 };
 
+/* clang-format off */
 static const struct program_command *const commands[] = {
+    PROGRAM_HEADING("Commands for keys"),
     &put_command.command,
     &get_command.command,
     &delete_command.command,
-    &batch_command.command,
     &scan_command.command,
     &ls_command.command,
     &du_command.command,
-    &history_command.command,
-    &diff_command.command,
-    &revert_command.command,
-    &undo_command.command,
+    &add_command.command,
+    &batch_command.command,
+    &txn_command.command,
     &find_command.command,
     &index_command.command,
-    &txn_command.command,
-    &add_command.command,
+
+    PROGRAM_HEADING("Commands for copying keys in and out"),
+    &dump_command.command,
+    &load_command.command,
+    &import_etcd_command.command,
+
+    PROGRAM_HEADING("Commands for configuration and coordination"),
     &watch_command.command,
     &env_command.command,
     &lock_command.command,
     &lease_command.command,
-    &dump_command.command,
-    &load_command.command,
-    &import_etcd_command.command,
+
+    PROGRAM_HEADING("Commands for the history"),
+    &history_command.command,
+    &diff_command.command,
+    &undo_command.command,
+    &revert_command.command,
+
+    PROGRAM_HEADING("Commands for monitoring"),
+    &status_command.command,
+    &doctor_command.command,
+    &health_command.command,
+    &node_command.command,
+    &top_command.command,
+
+    PROGRAM_HEADING("Commands for setting up and operating a cluster"),
+    &init_command.command,
     &member_command.command,
     &leader_command.command,
-    &status_command.command,
-    &node_command.command,
-    &health_command.command,
-    &doctor_command.command,
-    &top_command.command,
+    &upgrade_command.command,
     &backup_command.command,
     &archive_command.command,
     &mirror_command.command,
     &shard_command.command,
-    &upgrade_command.command,
-    &init_command.command,
-    &certs_command.command,
+    &fault_command.command,
+
+    PROGRAM_HEADING("Commands for access"),
+    &context_command.command,
     &auth_command.command,
     &user_command.command,
     &role_command.command,
     &token_command.command,
-    &context_command.command,
-    &fault_command.command,
+    &certs_command.command,
     nullptr,
 };
+/* clang-format on */
 
 static const char *const outputs[] = {"text", "json", nullptr};
 static const char *const modes[] = {"linearizable", "lease", "stale", nullptr};

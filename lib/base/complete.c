@@ -212,7 +212,8 @@ static void offer(struct line *l)
         offer_operand(l);
     } else {
         for (const struct program_command *const *p = l->program->commands; *p; p++)
-            complete_offer(c, slice_str((*p)->name), (*p)->summary);
+            if ((*p)->name)
+                complete_offer(c, slice_str((*p)->name), (*p)->summary);
         if (l->program->otherwise)
             offer_options(l);
     }

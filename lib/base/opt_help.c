@@ -1,6 +1,5 @@
 /* The text of --help, made from the table of options. */
-#include "lib/base/buf.h"
-#include "lib/base/opt.h"
+#include "lib/base/opt_help.h"
 
 enum { HELP_COLUMN = 32 };
 
@@ -29,13 +28,10 @@ static void put_words(struct buf *b, const struct opt *o)
         buf_printf(b, "%s%s", i ? "|" : "", o->words[i]);
 }
 
-char *opt_help(const struct opt_set *set)
+void opt_help_list(struct buf *b, const struct opt *options, size_t count)
 {
-    struct buf b;
-    buf_init(&b, 1 << 20);
-    buf_printf(&b, "Usage: %s %s\n%s\n\nOptions:\n", set->program, set->usage, set->summary);
-    for (size_t i = 0; i < set->option_count; i++) {
-        const struct opt *o = &set->options[i];
+    for (size_t i = 0; i < count; i++) {
+        const struct opt *o = &options[i];
         struct buf words;
         buf_init(&words, ERR_TEXT_BYTES);
         const char *argument = o->argument;
@@ -43,13 +39,21 @@ char *opt_help(const struct opt_set *set)
             put_words(&words, o);
             argument = (const char *)words.data;
         }
-        put_option(&b, o->letter, o->name, opt_takes_value(o) ? argument : nullptr);
-        buf_append_str(&b, o->help);
+        put_option(b, o->letter, o->name, opt_takes_value(o) ? argument : nullptr);
+        buf_append_str(b, o->help);
         if (o->fallback)
-            buf_printf(&b, " (default: %s)", o->fallback);
-        buf_append_byte(&b, '\n');
+            buf_printf(b, " (default: %s)", o->fallback);
+        buf_append_byte(b, '\n');
         buf_release(&words);
     }
+}
+
+char *opt_help(const struct opt_set *set)
+{
+    struct buf b;
+    buf_init(&b, 1 << 20);
+    buf_printf(&b, "Usage: %s %s\n%s\n\nOptions:\n", set->program, set->usage, set->summary);
+    opt_help_list(&b, set->options, set->option_count);
     put_option(&b, opt_find_letter(set, 'h') ? 0 : 'h', "help", nullptr);
     buf_append_str(&b, "show this help\n");
     if (set->footer)

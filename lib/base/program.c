@@ -11,6 +11,7 @@
 #include "lib/base/check.h"
 #include "lib/base/complete.h"
 #include "lib/base/mem.h"
+#include "lib/base/opt_help.h"
 #include "lib/base/stdfd.h"
 #include "lib/base/version.h"
 
@@ -140,9 +141,40 @@ static int print_help(const struct opt_set *set)
     return finish(EXIT_DONE);
 }
 
-static int print_program_help(const struct opt_set *set)
+/* The options that all commands share come last, after the command's own text. */
+static int print_command_help(const struct opt_set *set, size_t own_count)
+{
+    struct opt_set own = *set;
+    struct buf footer;
+    own.option_count = own_count;
+    if (own_count == set->option_count)
+        return print_help(&own);
+    buf_init(&footer, HELP_BYTES);
+    ASSERT(buf_printf(&footer, "%s%sCommon options:\n", set->footer ? set->footer : "",
+                      set->footer ? "\n" : "") == 0);
+    opt_help_list(&footer, set->options + own_count, set->option_count - own_count);
+    own.footer = (const char *)footer.data;
+    int status = print_help(&own);
+    buf_release(&footer);
+    return status;
+}
+
+static void list_commands(struct buf *out)
 {
     int width = 0;
+    for (const struct program_command *const *c = running->commands; *c; c++)
+        if ((*c)->name && (int)strlen((*c)->name) > width)
+            width = (int)strlen((*c)->name);
+    ASSERT(buf_append_str(out, running->commands[0]->name ? "Commands:\n" : "") == 0);
+    for (const struct program_command *const *c = running->commands; *c; c++)
+        if ((*c)->name)
+            ASSERT(buf_printf(out, "  %-*s  %s\n", width, (*c)->name, (*c)->summary) == 0);
+        else
+            ASSERT(buf_printf(out, "%s%s:\n", out->len > 0 ? "\n" : "", (*c)->summary) == 0);
+}
+
+static int print_program_help(const struct opt_set *set)
+{
     struct buf footer;
     struct opt_set with = *set;
     if (!running->commands[0]) {
@@ -151,12 +183,7 @@ static int print_program_help(const struct opt_set *set)
         return print_help(&with);
     }
     buf_init(&footer, HELP_BYTES);
-    for (const struct program_command *const *c = running->commands; *c; c++)
-        if ((int)strlen((*c)->name) > width)
-            width = (int)strlen((*c)->name);
-    ASSERT(buf_append_str(&footer, "Commands:\n") == 0);
-    for (const struct program_command *const *c = running->commands; *c; c++)
-        ASSERT(buf_printf(&footer, "  %-*s  %s\n", width, (*c)->name, (*c)->summary) == 0);
+    list_commands(&footer);
     ASSERT(buf_printf(&footer, "\n%s COMMAND --help shows the options of a command.\n\n%s",
                       running->name, running->footer) == 0);
     with.footer = (const char *)footer.data;
@@ -168,7 +195,7 @@ static int print_program_help(const struct opt_set *set)
 const struct program_command *program_find(const struct program *program, const char *name)
 {
     for (const struct program_command *const *c = program->commands; *c; c++)
-        if (strcmp((*c)->name, name) == 0)
+        if ((*c)->name && strcmp((*c)->name, name) == 0)
             return *c;
     return nullptr;
 }
@@ -220,7 +247,7 @@ static int parse_and_run(const struct program_command *command, int argc, char *
     if (code != 0)
         status = complain(&err);
     else if (help)
-        status = print_help(&set);
+        status = print_command_help(&set, command->option_count);
     else
         status = run(command, count, operands);
     mem_free(operands);

@@ -40,6 +40,9 @@ struct program_command {
     int (*run)(int operand_count, const char *const *operands);
 };
 
+/* A row of a program's commands that is none. It has no name, and begins a group in --help. */
+#define PROGRAM_HEADING(text) (&(const struct program_command){.summary = (text)})
+
 struct completion;
 
 struct program {

@@ -43,6 +43,15 @@ assert_complaint() {
     done
 }
 
+@test "--help groups the commands, and a command's own options and text precede the common options" {
+    run -0 "$RAFTKV_BIN/raftkv-ctl" --help
+    assert_output --regexp $'\nCommands for keys:\n  put .*\n\nCommands for the history:\n  history '
+    run -0 "$RAFTKV_BIN/raftkv-ctl" du --help
+    assert_output --regexp $'\nOptions:\n +--prefix .*du \\| sort -k 2 -n\n\nCommon options:\n +--endpoints '
+    run -0 "$RAFTKV_BIN/raftkv-check" --help
+    assert_output --regexp $'\n  backup .*\n  run .*developers:\n  sim '
+}
+
 @test "--version names it" {
     run ctl --version
     assert_success

@@ -66,7 +66,7 @@ for program in "$@"; do
         [ -n "$command" ] || continue
         more=$("$program" "$command" --help) || complain "$name $command --help fails"
         all+=$'\n'$more
-    done < <(awk '/^[Cc]ommands:/ { on = 1; next } /^[^ ]/ { on = 0 } on && /^  [a-z]/ { print $1 }' \
+    done < <(awk '/^Commands.*:$/ { on = 1; next } /^[^ ]/ { on = 0 } on && /^  [a-z]/ { print $1 }' \
         <<<"$help" | sort -u)
     while IFS=$'\t' read -r option words; do
         echo "$option" >>"$known"
