@@ -2,11 +2,8 @@
 #include "cmd/raftkv-ctl/child.h"
 
 #include <errno.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/prctl.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
 #include "lib/base/path.h"
@@ -19,24 +16,6 @@ int child_own_operands(int argc, const char *const *argv)
     while (own < argc && !operand_is_literal(argv[own]))
         own++;
     return own;
-}
-
-bool child_exists(const char *name)
-{
-    const char *at = getenv("PATH");
-    if (strchr(name, '/'))
-        return access(name, F_OK) == 0;
-    for (at = at ? at : "/bin:/usr/bin"; name[0]; at++) {
-        char path[PATH_MAX];
-        const int len = (int)strcspn(at, ":");
-        snprintf(path, sizeof(path), "%.*s%s%s", len, at, len > 0 ? "/" : "", name);
-        if (access(path, F_OK) == 0)
-            return true;
-        at += len;
-        if (!*at)
-            break;
-    }
-    return false;
 }
 
 int child_check(const struct ctl *c, const char *name)
@@ -78,29 +57,4 @@ void child_export_number(const char *name, uint64_t value)
     char text[DECIMAL_BYTES];
     decimal(value, text);
     setenv(name, text, 1);
-}
-
-void child_become(const char *const *argv)
-{
-    char *const *arguments; /* execvp changes nothing, although its type allows it */
-    memcpy((void *)&arguments, (const void *)&argv, sizeof(arguments));
-    execvp(arguments[0], arguments);
-    int why = errno;
-    char shown[SHOWN_KEY_BYTES];
-    ctl_note("cannot run %s: %s", shown_key(argv[0], shown), strerror(why));
-    _exit(why == ENOENT ? EXIT_NO_SUCH_COMMAND : EXIT_CANNOT_RUN);
-}
-
-void child_exec(const char *const *argv, pid_t parent, int death_signal)
-{
-    prctl(PR_SET_PDEATHSIG, death_signal);
-    if (getppid() != parent)
-        _exit(EXIT_CANNOT_RUN);
-    child_become(argv);
-}
-
-int child_exit_status(int wait_status)
-{
-    return WIFSIGNALED(wait_status) ? EXIT_BY_SIGNAL + WTERMSIG(wait_status)
-                                    : WEXITSTATUS(wait_status);
 }

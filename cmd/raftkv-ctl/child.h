@@ -1,4 +1,4 @@
-/* Starts the CMD of a command, and supervises that of lock and put. */
+/* Starts the CMD of the lock and watch commands, and supervises that of a lock. */
 #ifndef RAFTKV_CMD_CTL_CHILD_H
 #define RAFTKV_CMD_CTL_CHILD_H
 
@@ -6,27 +6,18 @@
 #include <sys/types.h>
 
 #include "cmd/raftkv-ctl/ctl.h"
-#include "cmd/raftkv-ctl/guard.h"
+#include "lib/base/process/child.h"
+#include "lib/base/process/guard.h"
 
 /* ---- child.c ---- */
 
-enum { EXIT_CANNOT_RUN = 126, EXIT_NO_SUCH_COMMAND = 127, EXIT_BY_SIGNAL = 128 };
-
 /* Returns the number of operands before "--". The others are CMD and its arguments. */
 int child_own_operands(int argc, const char *const *argv);
-/* Whether a file has this name, in PATH unless the name has a slash. */
-bool child_exists(const char *name);
 /* Returns EXIT_DONE unless CMD certainly cannot be run, which it reports. */
 int child_check(const struct ctl *c, const char *name);
 /* Makes a raftkv-ctl in CMD use the same endpoints, TLS files and fences as this one. */
 void child_export(const struct ctl *c);
 void child_export_number(const char *name, uint64_t value);
-/* Replaces this process by CMD. If CMD cannot be run, exits with 126 or 127, as a shell does. */
-[[noreturn]] void child_become(const char *const *argv);
-/* The same after fork. CMD gets `death_signal` when `parent` ends. */
-[[noreturn]] void child_exec(const char *const *argv, pid_t parent, int death_signal);
-/* Converts the status from waitpid as a shell does. */
-int child_exit_status(int wait_status);
 
 /* ---- job.c ---- */
 
@@ -43,10 +34,6 @@ struct job {
     sigset_t signals, signals_before;
 };
 
-/* Blocks the signals that interrupt the work before a job, so that this can be undone first. */
-void job_block_interrupts(sigset_t *interrupts);
-/* Whether one of that set is pending. */
-bool job_is_interrupted(void *interrupts);
 /* Call it before any thread is created. Times are those of clock_now_us. */
 int job_start(struct job *j, const char *const *argv, uint64_t kill_us, struct err *err);
 /* These send SIGTERM to all processes, or to those that a signal to CMD's group has not reached. */
@@ -60,7 +47,5 @@ void job_wake(void);
 bool job_has_processes(const struct job *j);
 /* Dismisses the guard and takes the terminal back. Returns true if CMD had the terminal. */
 bool job_end(struct job *j);
-/* Ctrl-C has reached only CMD's group, but a script that runs this command must be interrupted too. */
-void job_pass_interrupt_back(const struct job *j);
 
 #endif

@@ -7,8 +7,8 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "cmd/raftkv-ctl/guard.h"
 #include "lib/base/mem.h"
+#include "lib/base/process/guard.h"
 
 struct process {
     pid_t pid, parent, group;

@@ -1,15 +1,15 @@
 /*
- * The guard is the process between raftkv-ctl and the CMD of lock, put or watch.
+ * The guard is the process between a program, its owner, and a CMD that the program runs for the user.
  *
- *     raftkv-ctl ---- deadlines ----> guard ---- CMD ---- its descendants
+ *     the owner  ---- deadlines ----> guard ---- CMD ---- its descendants
  *                <--- CMD's status --
  *
  * It is a subreaper, so all that CMD starts remains its descendant, even in another session or as an
- * orphan. It kills them at a deadline or when raftkv-ctl dies, and exits with 0 when none is left. Even
- * SIGKILL or SIGSTOP to raftkv-ctl therefore cannot leave a part of CMD running without its lock.
+ * orphan. It kills them at a deadline or when the owner dies, and exits with 0 when none is left. Even
+ * SIGKILL or SIGSTOP to the owner therefore cannot leave a part of CMD running, for example without its lock.
  */
-#ifndef RAFTKV_CMD_CTL_GUARD_H
-#define RAFTKV_CMD_CTL_GUARD_H
+#ifndef RAFTKV_BASE_GUARD_H
+#define RAFTKV_BASE_GUARD_H
 
 #include <stdint.h>
 #include <sys/types.h>
@@ -27,7 +27,7 @@ struct guard_options {
     bool own_group;   /* CMD leads a new process group */
     uint64_t kill_us; /* the first deadline (clock_now_us), or UINT64_MAX */
     uint64_t
-        grace_us; /* if it is not 0, the death of raftkv-ctl brings SIGTERM this long before SIGKILL */
+        grace_us; /* if it is not 0, the death of the owner brings SIGTERM this long before SIGKILL */
 };
 
 struct guard {
@@ -44,8 +44,6 @@ void guard_kill_at(const struct guard *g, uint64_t kill_us);
 bool guard_status(const struct guard *g, bool wait, int *status);
 /* Ends the guard, and leaves the remaining processes running. */
 void guard_dismiss(struct guard *g);
-/* Makes the guard stop the remaining processes as if raftkv-ctl had died, and waits for that. */
-void guard_finish(struct guard *g);
 /* Returns the timeout for one step of a sleep. It is short, because a timeout does not count the time in
  * which the machine is suspended. */
 struct timespec guard_step_until(uint64_t until_us);
@@ -54,7 +52,7 @@ struct timespec guard_step_until(uint64_t until_us);
 
 /* Sends the signal once to each descendant. Unless it is 0, `known` names some of them as for kill(2),
  * and these are reached even without /proc. Only SIGKILL goes to another guard and its descendants, whose
- * own raftkv-ctl tends them. For SIGKILL, returns the number of living processes that got it. */
+ * own owner tends them. For SIGKILL, returns the number of living processes that got it. */
 size_t descendants_signal(pid_t ancestor, pid_t known, int signal_number);
 /* Sends a signal other than SIGKILL to those of them that are not in `group`. */
 void descendants_signal_outside(pid_t ancestor, pid_t group, int signal_number);

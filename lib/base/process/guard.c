@@ -1,5 +1,5 @@
 /* The process that stops CMD and all its descendants; see guard.h. */
-#include "cmd/raftkv-ctl/guard.h"
+#include "lib/base/process/guard.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -29,7 +29,7 @@ struct duty {
     struct guard_options options;
     pid_t parent, command;
     bool ended;    /* CMD has been reaped */
-    int deadlines; /* -1 once raftkv-ctl has died */
+    int deadlines; /* -1 once the owner has died */
     int reports, signals;
 };
 
@@ -39,7 +39,7 @@ static void signal_parent(const struct duty *d, int signal_number)
         kill(d->parent, signal_number);
 }
 
-/* A signal that CMD sends to its parent is meant for raftkv-ctl. */
+/* A signal that CMD sends to its parent is meant for the owner. */
 static void forward_signals(const struct duty *d)
 {
     struct signalfd_siginfo info;
@@ -108,7 +108,7 @@ static void await_news(struct duty *d, uint64_t until_us)
     _exit(0);
 }
 
-/* Returns only in CMD's process. The guard has its own group, so that no signal to that of raftkv-ctl
+/* Returns only in CMD's process. The guard has its own group, so that no signal to that of the owner
  * reaches it. If CMD stays in that group, the guard also leaves the session. Otherwise CMD's end could orphan
  * the group, and the kernel sends SIGHUP to such a group if any of its processes is stopped. */
 static void become_guard(struct duty *d)
@@ -131,12 +131,12 @@ static void become_guard(struct duty *d)
     else
         setsid();
     prctl(PR_SET_NAME, GUARD_NAME);
-    fcntl(d->reports, F_SETFL, O_NONBLOCK); /* a stopped raftkv-ctl must not block the guard */
+    fcntl(d->reports, F_SETFL, O_NONBLOCK); /* a stopped owner must not block the guard */
     report(d, result);
     serve(d);
 }
 
-/* ---- in raftkv-ctl ---- */
+/* ---- in the owner ---- */
 
 pid_t guard_fork(struct guard *g, const struct guard_options *options)
 {
