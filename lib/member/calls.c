@@ -30,23 +30,29 @@ static bool may_have_writes(const struct member *me)
             raft_configuration_latest(replica_raft(me->replica))->index > 1);
 }
 
-/* Test suites found thousands of clusters at addresses that nobody calls, so they may wait only for a leader. */
-static bool listens_briefly(void)
+/* With --heal all, even a test may wipe a member. */
+static bool test_says(const struct member *me, const char *variable)
 {
-    const char *brief = getenv("RAFTKV_TEST_BRIEF_LISTENING");
-    return brief && *brief;
+    const char *text = getenv(variable);
+    return text && *text && me->options.heal != MEMBER_HEAL_ALL;
 }
 
+bool calls_address_is_new(const struct member *me)
+{
+    return test_says(me, "RAFTKV_TEST_NEW_ADDRESS");
+}
+
+/* Test suites found thousands of clusters at addresses that nobody calls, so they may wait only for a leader, or not at all. */
 enum founding_verdict calls_judge(const struct member *me)
 {
     const struct calls *c = &me->calls;
     const uint64_t now_us = clock_now_us();
     const struct founding_facts facts = {
-        .listened_us = now_us - c->began_us,
+        .listened_us = calls_address_is_new(me) ? UINT64_MAX : now_us - c->began_us,
         .called_us = age_of(c->called_us, now_us),
         .founded_us = age_of(c->founded_us, now_us),
         .written = me->replica && may_have_writes(me),
-        .patient = me->options.heal == MEMBER_HEAL_ALL || !listens_briefly(),
+        .patient = !test_says(me, "RAFTKV_TEST_BRIEF_LISTENING"),
         .heartbeat_interval_us = me->options.heartbeat_interval_ms * 1000,
         .election_timeout_us = me->options.election_timeout_ms * 1000,
     };

@@ -25,6 +25,7 @@
 
 enum {
     FORMING_ASK_US = 100000,
+    FORMING_ASK_NEW_US = 10000, /* founders at new addresses are started together, on one machine */
     FORMING_JOIN_US = 1000000,
     FORMING_STANDBY_US =
         10000000, /* a waiting node repeats --join, in case its name is free by now */
@@ -503,7 +504,9 @@ static void forming_due(void *argument)
     if (founds(f)) {
         note_verdict(f);
         ask_peers(f);
-        loop_timer_at(f->timer, clock_now_us() + FORMING_ASK_US);
+        loop_timer_at(f->timer,
+                      clock_now_us() +
+                          (calls_address_is_new(f->member) ? FORMING_ASK_NEW_US : FORMING_ASK_US));
         if (f->mode == FORMING_SOLO)
             form_if_agreed(f);
     } else if (f->member->options.join_count > 0 || f->replaces || is_unclaimed(f)) {
