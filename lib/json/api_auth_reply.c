@@ -98,6 +98,7 @@ static int each_role(const struct auth *a, const struct auth_user *u,
 static int put_user(const struct auth *a, const struct auth_user *u, struct buf *out)
 {
     int code = json_put_text_after(out, "{\"name\":", u->name);
+    code = code ? code : put_id(out, ",\"id\":", u->id);
     code = code ? code : buf_append_str(out, ",\"roles\":[");
     code = code ? code : each_role(a, u, put_role_name, out);
     code = code ? code : json_put_bool_after(out, "],\"password\":", u->password[0] != '\0');

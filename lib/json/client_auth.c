@@ -66,10 +66,18 @@ static void read_caller(struct json_reader *r, void *out)
     read_rights(r, s);
 }
 
+static void read_id(struct json_reader *r, bool required, struct reply_subject *s)
+{
+    char id[DECIMAL_BYTES];
+    if (json_read_text(r, "id", required, id, sizeof(id)) && opt_parse_uint(id, &s->id) != 0)
+        json_reader_fail(r, "id", "must be a decimal number");
+}
+
 static void read_user(struct json_reader *r, void *out)
 {
     struct reply_subject *s = out;
     json_read_text(r, "name", true, s->name, sizeof(s->name));
+    read_id(r, false, s); /* release 0.5.0 sends none */
     json_read_bool(r, "password", true, &s->password);
     read_roles(r, s);
 }
@@ -85,9 +93,7 @@ static void read_role(struct json_reader *r, void *out)
 static void read_token(struct json_reader *r, void *out)
 {
     struct reply_subject *s = out;
-    char id[DECIMAL_BYTES];
-    if (json_read_text(r, "id", true, id, sizeof(id)) && opt_parse_uint(id, &s->id) != 0)
-        json_reader_fail(r, "id", "must be a decimal number");
+    read_id(r, true, s);
     json_read_text(r, "user", true, s->name, sizeof(s->name));
     json_read_u64(r, "created", true, &s->created_ms);
     if (is_given(r, "expires"))

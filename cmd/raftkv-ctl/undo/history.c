@@ -1,13 +1,15 @@
 /* The history command, which lists the retained changes of a key, or the writes below a prefix. */
 #include <inttypes.h>
 #include <stdio.h>
+#include <unistd.h>
 
+#include "cmd/raftkv-ctl/undo/authors.h"
 #include "cmd/raftkv-ctl/undo/changes.h"
 #include "cmd/raftkv-ctl/undo/series.h"
 #include "lib/base/check.h"
 
 static const char *history_prefix;
-static bool history_all;
+static bool history_all, history_writers;
 
 static const struct opt options[] = {
     {.name = "prefix",
@@ -19,13 +21,17 @@ static const struct opt options[] = {
      .type = OPT_FLAG,
      .value = &history_all,
      .help = "print the writes of all keys"},
+    {.name = "writers",
+     .type = OPT_FLAG,
+     .value = &history_writers,
+     .help = "also print the user who made each change, as on a terminal"},
 };
 
 /* One line for a prefix: a write, or the writes of one large delete. */
 struct summary {
     uint64_t version, last_version, time_ms, last_ms, keys;
-    bool is_cut; /* the last write has as many keys as one range delete takes */
-    const char *op;
+    bool is_cut;           /* the last write has as many keys as one range delete takes */
+    const char *op, *user; /* the latter is NULL if it is not known */
     struct buf first_key, last_key;
 };
 
@@ -34,6 +40,9 @@ struct history {
     uint64_t printed; /* the version of the last line */
     uint64_t oldest;  /* that of the first change */
     struct summary line;
+    struct authors *authors; /* NULL if none can be known */
+    bool shows_users;
+    struct buf user_field;
 };
 
 static const char *op_of(const struct reply_event *e)
@@ -48,6 +57,24 @@ static const char *time_text(uint64_t ms, char out[HISTORY_POINT_TEXT_BYTES])
     return ms > 0 ? history_point_text(HISTORY_POINT_TIME | ms, out) : "-";
 }
 
+static void print_user(const struct history *h, const char *user)
+{
+    if (!h->shows_users)
+        return;
+    print_escaped(slice_str(user ? user : "-"));
+    putchar('\t');
+}
+
+static const char *user_field(struct history *h, const char *user)
+{
+    if (!user)
+        return "";
+    buf_clear(&h->user_field);
+    ASSERT(buf_append_byte(&h->user_field, ',') == 0 &&
+           json_bytes_member("user", slice_str(user), &h->user_field) == 0);
+    return (const char *)h->user_field.data;
+}
+
 /* ---- a key ---- */
 
 static void print_change(struct history *h, const struct reply_event *e)
@@ -57,11 +84,14 @@ static void print_change(struct history *h, const struct reply_event *e)
     if (item->version <= h->printed)
         return;
     h->printed = item->version;
+    const char *user = authors_find(h->authors, e);
     if (h->c->output == OUTPUT_JSON) {
-        print_event(h->c, e, false);
+        print_event_json(e, user_field(h, user));
         return;
     }
-    printf("%" PRIu64 "\t%s\t%s", item->version, time_text(item->timestamp_ms, time), op_of(e));
+    printf("%" PRIu64 "\t%s\t", item->version, time_text(item->timestamp_ms, time));
+    print_user(h, user);
+    fputs(op_of(e), stdout);
     if (!e->deleted) {
         putchar('\t');
         print_escaped(slice_of(item->value.data, item->value.len));
@@ -99,8 +129,9 @@ static bool take_change(void *history, const struct reply_events *version)
 
 /* ---- a prefix ---- */
 
-static void print_summary_json(const struct summary *s)
+static void print_summary_json(struct history *h)
 {
+    const struct summary *s = &h->line;
     struct buf keys;
     buf_init(&keys, ITEM_JSON_BYTES);
     ASSERT(json_bytes_member("first_key", slice_of(s->first_key.data, s->first_key.len), &keys) ==
@@ -108,19 +139,22 @@ static void print_summary_json(const struct summary *s)
            buf_append_byte(&keys, ',') == 0 &&
            json_bytes_member("last_key", slice_of(s->last_key.data, s->last_key.len), &keys) == 0);
     printf("{\"version\":%" PRIu64 ",\"last_version\":%" PRIu64 ",\"timestamp\":%" PRIu64
-           ",\"op\":\"%s\",\"keys\":%" PRIu64 ",%s}\n",
-           s->version, s->last_version, s->time_ms, s->op, s->keys, (const char *)keys.data);
+           ",\"op\":\"%s\",\"keys\":%" PRIu64 ",%s%s}\n",
+           s->version, s->last_version, s->time_ms, s->op, s->keys, (const char *)keys.data,
+           user_field(h, s->user));
     buf_release(&keys);
 }
 
-static void print_summary_text(const struct summary *s)
+static void print_summary_text(struct history *h)
 {
+    const struct summary *s = &h->line;
     char time[HISTORY_POINT_TEXT_BYTES];
     printf("%" PRIu64, s->version);
     if (s->last_version > s->version)
         printf("..%" PRIu64, s->last_version);
-    printf("\t%s\t%s\t%" PRIu64 " key%s\t", time_text(s->time_ms, time), s->op, s->keys,
-           s->keys == 1 ? "" : "s");
+    printf("\t%s\t", time_text(s->time_ms, time));
+    print_user(h, s->user);
+    printf("%s\t%" PRIu64 " key%s\t", s->op, s->keys, s->keys == 1 ? "" : "s");
     print_escaped(slice_of(s->first_key.data, s->first_key.len));
     if (s->keys > 1) {
         putchar('\t');
@@ -133,7 +167,7 @@ static void end_summary(struct history *h)
 {
     if (h->line.keys == 0)
         return;
-    (h->c->output == OUTPUT_JSON ? print_summary_json : print_summary_text)(&h->line);
+    (h->c->output == OUTPUT_JSON ? print_summary_json : print_summary_text)(h);
     h->printed = h->line.last_version;
     h->line.keys = 0;
 }
@@ -166,6 +200,7 @@ static bool take_write(void *history, const struct reply_events *version)
         bytes += e->item.key.len;
     }
     h->oldest = h->oldest ? h->oldest : first->item.version;
+    const char *user = authors_find(h->authors, first);
     const bool may_continue = may_continue_delete(s, op, first);
     const bool is_same_write = s->keys > 0 && first->item.version == s->last_version;
     if (is_same_write) {
@@ -179,8 +214,10 @@ static bool take_write(void *history, const struct reply_events *version)
         s->version = first->item.version;
         s->time_ms = first->item.timestamp_ms;
         s->op = op;
+        s->user = user;
         copy_key(&s->first_key, &first->item.key);
     }
+    s->user = user == s->user ? user : nullptr;
     s->last_version = first->item.version;
     s->last_ms = first->item.timestamp_ms;
     s->keys += version->count;
@@ -250,6 +287,18 @@ static int print_key(struct history *h, struct selection key, struct err *err)
     return code;
 }
 
+/* A further column would break the scripts that read the lines, so they must ask for it. */
+static int open_authors(struct history *h, struct err *err)
+{
+    if (!history_writers && !isatty(STDOUT_FILENO))
+        return 0;
+    const int code = authors_open(h->c, &h->authors, err);
+    h->shows_users = history_writers || h->authors;
+    if (history_writers && code == 0 && !h->authors)
+        ctl_note("history: authentication is off, so the writers are not known");
+    return history_writers && code != 0 ? err_prefix(err, "--writers") : 0;
+}
+
 static int run_history(struct ctl *c, int argc, const char *const *argv)
 {
     struct history h = {.c = c};
@@ -261,7 +310,12 @@ static int run_history(struct ctl *c, int argc, const char *const *argv)
         return EXIT_USAGE;
     buf_init(&h.line.first_key, LIMIT_KEY_BYTES);
     buf_init(&h.line.last_key, LIMIT_KEY_BYTES);
-    int code = (keys.is_key ? print_key : print_writes)(&h, keys, &err);
+    buf_init(&h.user_field, ITEM_JSON_BYTES);
+    int code = open_authors(&h, &err);
+    code = code ? code : (keys.is_key ? print_key : print_writes)(&h, keys, &err);
+    const int closed = authors_close(h.authors, code == 0 ? &err : nullptr);
+    code = code ? code : closed;
+    buf_release(&h.user_field);
     buf_release(&h.line.first_key);
     buf_release(&h.line.last_key);
     if (code == 0 && h.printed == 0)
@@ -283,7 +337,9 @@ const struct ctl_command history_command = {
          .footer =
              "Each line has the version, the time and the operation. The value of KEY follows, or "
              "else\n"
-             "the number of keys, and the first and the last of them. The oldest line is first.\n\n"
+             "the number of keys, and the first and the last of them. The oldest line is first.\n"
+             "For an administrator, the writer follows the time; it is - if the log does not "
+             "tell.\n\n"
              "  raftkv-ctl history cfg/limit\n"
              "  raftkv-ctl history --prefix cfg/\n",
          .options = options,

@@ -30,19 +30,23 @@ struct environment {
     size_t own_count;
 };
 
+void print_event_json(const struct reply_event *e, const char *more)
+{
+    struct buf fields;
+    buf_init(&fields, ITEM_JSON_BYTES);
+    ASSERT(reply_item_encode(&e->item, &fields) == 0);
+    printf("{\"op\":\"%s\",%s%s%s}\n", reply_op_names[e->deleted ? REPLY_DELETE : REPLY_PUT],
+           (const char *)fields.data, e->expired ? ",\"expired\":true" : "", more);
+    buf_release(&fields);
+}
+
 void print_event(const struct ctl *c, const struct reply_event *e, bool initial)
 {
     const char *op = reply_op_names[e->deleted ? REPLY_DELETE : REPLY_PUT];
-    struct buf fields;
-    if (c->output == OUTPUT_TEXT) {
+    if (c->output == OUTPUT_TEXT)
         print_item_line(e->item.version, op, &e->item, e->expired ? "expired" : nullptr);
-        return;
-    }
-    buf_init(&fields, ITEM_JSON_BYTES);
-    ASSERT(reply_item_encode(&e->item, &fields) == 0);
-    printf("{\"op\":\"%s\",%s%s%s}\n", op, (const char *)fields.data,
-           e->expired ? ",\"expired\":true" : "", initial ? ",\"initial\":true" : "");
-    buf_release(&fields);
+    else
+        print_event_json(e, initial ? ",\"initial\":true" : "");
 }
 
 /* Replaces an inherited variable. Bytes that a variable cannot hold leave it unset, so that CMD never sees only a
