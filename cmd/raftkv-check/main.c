@@ -3,7 +3,7 @@
 
 #include "cmd/raftkv-check/check.h"
 #include "lib/base/complete.h"
-#include "lib/check/run/fault/fault.h"
+#include "lib/check/run/temporary.h"
 
 /* Options for jemalloc. A process that simulates one cluster after another is faster if it keeps
  * its pages and clears them itself than if it returns them to the kernel. */
@@ -20,6 +20,7 @@ static const struct program_command *const commands[] = {
     &recover_command,
 
     PROGRAM_HEADING("Commands for testing your programs and machines"),
+    &with_command,
     &run_command,
     &history_command,
 
@@ -40,11 +41,13 @@ static const char footer[] =
 
 static void complete(struct completion *c, const char *)
 {
-    if (c->command != &run_command || !c->option || strcmp(c->option->name, "faults") != 0)
+    if ((c->command != &run_command && c->command != &with_command) || !c->option ||
+        strcmp(c->option->name, "faults") != 0)
         return;
     complete_behind(c, ",+");
     for (unsigned i = 0; fault_at(i); i++)
-        complete_offer(c, slice_str(fault_at(i)->name), fault_at(i)->summary);
+        if (c->command == &run_command || !temporary_refuses(fault_at(i)))
+            complete_offer(c, slice_str(fault_at(i)->name), fault_at(i)->summary);
 }
 
 int main(int argc, char **argv)

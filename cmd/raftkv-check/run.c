@@ -17,7 +17,7 @@
 #include "lib/client/tls_options.h"
 #include "lib/kv/state.h"
 
-enum { PATH_BYTES = 4096, SEED_MAX = 1000000000, HAND_OVERS_MAX = 5000, USUAL_TIME_MS = 30000 };
+enum { PATH_BYTES = 4096, HAND_OVERS_MAX = 5000, USUAL_TIME_MS = 30000 };
 
 #define ETCD_FAULTS  "kill,pause,partition,slow"
 #define USUAL_FAULTS ETCD_FAULTS ",transfer"
@@ -541,9 +541,8 @@ static int parse(struct run_options *o)
                         : mirror ? USUAL_FAULTS ",partition-sites,crash-mirror"
                         : shards ? USUAL_FAULTS ",partition-sites,crash-shard"
                                  : USUAL_FAULTS;
-    uint64_t seed = 1 + random_id() % SEED_MAX;
-    if (seed_text && (opt_parse_uint(seed_text, &seed) != 0 || seed == 0))
-        return command_usage(&run_command, "--seed: '%s' is not a positive number", seed_text);
+    if (seeds_choose(&run_command, seed_text, &o->seed) != 0)
+        return EXIT_USAGE;
     if (protocol == CLIENT_GRPC && endpoints_text)
         return command_usage(&run_command, "--protocol grpc needs nodes that this command starts, "
                                            "so it cannot be used with --endpoints");
@@ -554,7 +553,6 @@ static int parse(struct run_options *o)
         return command_usage(&run_command, "use either --endpoints or --node-program, not both");
     if (fault_sets_parse(faults_text ? faults_text : usual, sets, &set_count, &err) != 0)
         return command_usage(&run_command, "--faults: %s", err.text);
-    o->seed = seed;
     o->set_count = set_count;
     int status = endpoints_text ? 0 : find_program();
     if (status == 0)

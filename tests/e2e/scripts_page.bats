@@ -100,11 +100,11 @@ run_recipes() { # COMMAND: it runs before each recipe
     run_recipes kill_leader
 }
 
-@test "the set-up for bats in raftkv-scripts(7) passes its test, and stops its node" {
-    local port
-    free_port port
-    examples 'A test with bats' | sed "s/5091/$port/" >example.bats
-    run -0 env -i PATH="${PATH//$BATS_LIBEXEC:/}" TMPDIR="$PWD" timeout "$E2E_WAIT_SECONDS" bats --tap example.bats 3>&-
+@test "the set-up for bats in raftkv-scripts(7) passes its test, and refuses any other cluster" {
+    local clean=(env -i PATH="${PATH//$BATS_LIBEXEC:/}" TMPDIR="$PWD" timeout "$E2E_WAIT_SECONDS")
+    examples 'A test with bats' >store.bats
+    run -0 "${clean[@]}" raftkv-check with -- bats --tap store.bats 3>&-
     assert_line 'ok 1 a value is read back'
-    run -7 curl -s "127.0.0.1:$port/livez"
+    run -1 "${clean[@]}" raftkv-check with -- env -u RAFTKV_TEMPORARY bats --tap store.bats 3>&-
+    assert_output --partial 'run this file with raftkv-check with'
 }

@@ -181,6 +181,13 @@ bool guard_status(const struct guard *g, bool wait, int *status)
     return (wait || poll(&input, 1, 0) > 0) && read(g->reports, status, sizeof(*status)) > 0;
 }
 
+void guard_finish(struct guard *g)
+{
+    close(g->deadlines);
+    waitpid(g->pid, nullptr, 0);
+    close(g->reports);
+}
+
 void guard_dismiss(struct guard *g)
 {
     if (g->pid > 0) {

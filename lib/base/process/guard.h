@@ -42,6 +42,8 @@ void guard_kill_at(const struct guard *g, uint64_t kill_us);
 /* Gets the next status of CMD, as from waitpid with WUNTRACED; SIGCHLD announces each. Returns false if
  * the guard has ended or, without `wait`, if there is none yet. */
 bool guard_status(const struct guard *g, bool wait, int *status);
+/* Has the remaining processes ended as if the owner had died, and waits for that. */
+void guard_finish(struct guard *g);
 /* Ends the guard, and leaves the remaining processes running. */
 void guard_dismiss(struct guard *g);
 /* Returns the timeout for one step of a sleep. It is short, because a timeout does not count the time in

@@ -80,8 +80,11 @@ int fleet_init(struct fleet *c, const char *program, const char *dir, const char
     c->signals = signalfd(-1, &set, SFD_CLOEXEC | SFD_NONBLOCK);
     if (c->signals < 0)
         return err_errno(err, ERR_IO, errno, "signalfd");
+    /* Each port stays reserved for its node, so no node needs to listen for the members of a former cluster. */
     if (!endpoints)
-        return 0;
+        return setenv("RAFTKV_TEST_NEW_ADDRESS", "1", true) == 0
+                   ? 0
+                   : err_errno(err, ERR_IO, errno, "setenv");
     int code = add_endpoints(c, endpoints, err);
     c->first_count = c->count;
     return code;
@@ -96,6 +99,8 @@ void fleet_release(struct fleet *c)
 {
     for (unsigned i = 0; i < c->count; i++)
         fleet_member_end(c, &c->members[i], SIGKILL, 0);
+    proxy_free(c->proxy);
+    sync_delay_free(c->syncs);
     if (c->signals >= 0)
         close(c->signals);
     pthread_mutex_destroy(&c->lock);
@@ -166,6 +171,11 @@ void fleet_member_update_seeds(struct fleet *c, struct fleet_member *m)
 void fleet_data_dir(const struct fleet *c, const struct fleet_member *m, char out[FLEET_PATH_BYTES])
 {
     ASSERT(snprintf(out, FLEET_PATH_BYTES, "%s/%s.raftkv", c->dir, m->name) < FLEET_PATH_BYTES);
+}
+
+void fleet_log_path(const struct fleet *c, const struct fleet_member *m, char out[FLEET_PATH_BYTES])
+{
+    ASSERT(snprintf(out, FLEET_PATH_BYTES, "%s/%s.log", c->dir, m->name) < FLEET_PATH_BYTES);
 }
 
 /* etcd serves its peers on the member's first port, and its clients on the second. */
@@ -310,9 +320,9 @@ static int open_port(const struct fleet *c, const struct fleet_member *m, bool o
 int fleet_member_start(struct fleet *c, struct fleet_member *m, struct err *err)
 {
     struct arguments a;
-    char log[ARGUMENT_BYTES];
+    char log[FLEET_PATH_BYTES];
     ASSERT(c->program && m->pid == 0);
-    snprintf(log, sizeof(log), "%s/%s.log", c->dir, m->name);
+    fleet_log_path(c, m, log);
     (c->runs_etcd ? make_etcd_arguments : make_arguments)(c, m, &a);
     m->may_end = m->crashed = false;
     int code = open_port(c, m, true, err);

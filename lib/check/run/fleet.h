@@ -125,7 +125,7 @@ int fleet_init(struct fleet *c, const char *program, const char *dir, const char
                enum client_protocol protocol, struct err *err);
 /* Returns true for a cluster that is known only through etcd's API. */
 bool fleet_is_foreign(const struct fleet *c);
-/* Kills the nodes that are still running. */
+/* Kills the nodes that are still running, and frees the proxy and the delay of syncs. */
 void fleet_release(struct fleet *c);
 /* Returns true if the option appears in the program's --help. */
 bool program_has_option(const char *program, const char *option);
@@ -139,6 +139,8 @@ struct fleet_member *fleet_add(struct fleet *c, unsigned site, enum member_start
 /* Lets a member that may lose its data start with --join from now on, unless --cluster still names the members. */
 void fleet_member_update_seeds(struct fleet *c, struct fleet_member *m);
 void fleet_data_dir(const struct fleet *c, const struct fleet_member *m,
+                    char out[FLEET_PATH_BYTES]);
+void fleet_log_path(const struct fleet *c, const struct fleet_member *m,
                     char out[FLEET_PATH_BYTES]);
 int fleet_member_start(struct fleet *c, struct fleet_member *m, struct err *err);
 /* Sends the signal and waits for the process to exit. Sends SIGKILL after `wait_ms`, or earlier

@@ -68,27 +68,16 @@ static void draw_prefix(struct run *r)
 static int start_nodes(struct run *r, struct err *err)
 {
     struct fleet *c = &r->fleet;
-    unsigned needs = 0;
-    for (unsigned i = 0; i < r->options->set_count; i++)
-        needs |= fault_set_needs(&r->options->sets[i]);
-    c->faults = needs & FAULT_OF_NODE || r->options->hand_overs > 0;
+    const unsigned needs = fault_sets_needs(r->options->sets, r->options->set_count) |
+                           (r->options->hand_overs > 0 ? FAULT_OF_NODE : 0);
     c->election_timeout_ms = r->options->hand_overs > 0 ? STRIKE_ELECTION_TIMEOUT_MS : 0;
-    c->heals = needs & FAULT_OF_HEALING;
-    c->names = needs & FAULT_OF_NAMES;
     c->sharded = r->options->shards > 0;
     c->sites = c->sharded ? r->options->shards : r->options->mirror ? FLEET_MIRROR_SITES : 1;
     c->runs_etcd = r->options->runs_etcd;
     c->data_format = r->options->data_format;
     c->former_program = r->options->former_program;
-    /* a limit that the fault can fill, but that is enough for the clients */
-    if (needs & FAULT_OF_CLIENTS)
-        c->connections = 256 + 2 * r->options->clients;
     c->trailing_entries = 200; /* small, so that a node that was down for long needs a snapshot */
-    int code = proxy_new(r->options->seed, &c->proxy, err);
-    if (code == 0 && needs & FAULT_OF_TIME)
-        proxy_limit_buffers(c->proxy);
-    if (code == 0 && needs & FAULT_OF_SYNCS)
-        code = sync_delay_new(&c->syncs, err);
+    int code = fault_prepare_fleet(c, needs, r->options->seed, r->options->clients, err);
     return code ? code : fleet_start(c, r->options->nodes, err);
 }
 
@@ -383,8 +372,6 @@ int run_execute(const struct run_options *options, struct run_report *report, st
     for (unsigned site = 0; site < FLEET_SITES_MAX; site++)
         observer_free(r->observers[site]);
     fleet_release(&r->fleet);
-    proxy_free(r->fleet.proxy);
-    sync_delay_free(r->fleet.syncs);
     load_release(&r->load);
     schedule_release(&r->schedule);
     if (code != 0 && r->temporary)

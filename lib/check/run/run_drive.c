@@ -74,15 +74,6 @@ bool run_wait(struct run *r, uint64_t until_us, struct fault_run *faults, unsign
 
 /* ---- one entry of the schedule ---- */
 
-static void describe(struct run_event *e, const struct fault_run *faults, unsigned count)
-{
-    size_t len = 0;
-    e->text[0] = '\0';
-    for (unsigned i = 0; i < count && len < sizeof(e->text); i++)
-        len += (size_t)snprintf(e->text + len, sizeof(e->text) - len, "%s%s", i ? "; " : "",
-                                faults[i].text);
-}
-
 /* A fault that damages a member lasts until the cluster has healed, even beyond the end of the run's time. */
 static bool await_healing(struct run *r, struct fault_run *f)
 {
@@ -141,7 +132,8 @@ static bool observe_gray(struct run *r, struct run_event *e, uint64_t until_us,
 static bool run_entry(struct run *r, const struct schedule_entry *entry, uint64_t end_us)
 {
     const struct fault_set *set = &r->options->sets[entry->set];
-    struct fault_run faults[FAULT_PARTS_MAX] = {};
+    struct fault_group group;
+    struct fault_run *faults = group.parts;
     struct observer_view view;
     struct run_event *e = &r->report->events[r->report->event_count++];
     r->site = (unsigned)(entry->seed >> 1) % r->fleet.sites;
@@ -159,26 +151,20 @@ static bool run_entry(struct run *r, const struct schedule_entry *entry, uint64_
     r->fleet.damage_turns += damages;
     uint64_t until = clock_now_us() + (uint64_t)entry->for_ms * 1000;
     until = until < end_us ? until : end_us;
+    fault_group_begin(&group, set, &r->fleet, r->site, r->observers[r->site], entry->seed);
     for (unsigned i = 0; i < set->count; i++) {
-        fault_init(&faults[i], set->parts[i], &r->fleet, r->site, r->observers[r->site],
-                   entry->seed + i);
-        fault_begin(&faults[i]);
         /* A fault without targets, such as slow or transfer, affects the whole cluster. */
         if (view.leads && (faults[i].targets == 0 || faults[i].targets >> view.place & 1))
             e->hit_leader = true;
     }
-    describe(e, faults, set->count);
     bool goes_on = damages   ? await_healing(r, &faults[0])
                    : e->gray ? observe_gray(r, e, until, faults, set->count)
                              : run_wait(r, until, faults, set->count);
     if (!e->gray)
         e->during = take_latency(r, nullptr);
     r->fleet.damage_turns += damages;
-    for (unsigned i = 0; i < set->count && !r->fleet.interrupted; i++)
-        fault_end(&faults[entry->seed & 1 ? i : set->count - 1 - i]);
-    for (unsigned i = 0; i < set->count && r->fleet.interrupted; i++)
-        fault_abandon(&faults[i]);
-    describe(e, faults, set->count);
+    fault_group_end(&group);
+    fault_group_describe(&group, e->text, sizeof(e->text));
     e->to_us = recorder_now_us(&r->recorder);
     r->fault = "";
     return goes_on && !r->fleet.failed && !r->fleet.interrupted;

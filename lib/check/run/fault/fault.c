@@ -305,6 +305,14 @@ unsigned fault_set_needs(const struct fault_set *set)
     return needs;
 }
 
+unsigned fault_sets_needs(const struct fault_set *sets, unsigned count)
+{
+    unsigned needs = 0;
+    for (unsigned i = 0; i < count; i++)
+        needs |= fault_set_needs(&sets[i]);
+    return needs;
+}
+
 uint64_t fault_sets_gray(const struct fault_set *sets, unsigned count)
 {
     uint64_t gray = 0;
@@ -314,6 +322,23 @@ uint64_t fault_sets_gray(const struct fault_set *sets, unsigned count)
 }
 
 /* ---- running ---- */
+
+int fault_prepare_fleet(struct fleet *c, unsigned needs, uint64_t seed, uint32_t clients,
+                        struct err *err)
+{
+    c->faults = needs & FAULT_OF_NODE;
+    c->heals = needs & FAULT_OF_HEALING;
+    c->names = needs & FAULT_OF_NAMES;
+    /* a limit that the fault can fill, but that is enough for the clients */
+    if (needs & FAULT_OF_CLIENTS)
+        c->connections = 256 + 2 * clients;
+    int code = proxy_new(seed, &c->proxy, err);
+    if (code == 0 && needs & FAULT_OF_TIME)
+        proxy_limit_buffers(c->proxy);
+    if (code == 0 && needs & FAULT_OF_SYNCS)
+        code = sync_delay_new(&c->syncs, err);
+    return code;
+}
 
 void fault_init(struct fault_run *f, const struct fault *fault, struct fleet *c, unsigned site,
                 struct observer *o, uint64_t seed)
@@ -344,9 +369,36 @@ void fault_end(struct fault_run *f)
         f->fault->end(f);
 }
 
-void fault_abandon(struct fault_run *f)
+static void abandon(struct fault_run *f)
 {
     if (f->noise)
         noise_stop(f->noise);
     f->noise = nullptr;
+}
+
+void fault_group_begin(struct fault_group *g, const struct fault_set *set, struct fleet *c,
+                       unsigned site, struct observer *o, uint64_t seed)
+{
+    *g = (struct fault_group){.count = set->count, .seed = seed};
+    for (unsigned i = 0; i < g->count; i++) {
+        fault_init(&g->parts[i], set->parts[i], c, site, o, seed + i);
+        fault_begin(&g->parts[i]);
+    }
+}
+
+void fault_group_end(struct fault_group *g)
+{
+    const struct fleet *c = g->parts[0].fleet;
+    for (unsigned i = 0; i < g->count && !c->interrupted; i++)
+        fault_end(&g->parts[g->seed & 1 ? i : g->count - 1 - i]);
+    for (unsigned i = 0; i < g->count && c->interrupted; i++)
+        abandon(&g->parts[i]);
+}
+
+void fault_group_describe(const struct fault_group *g, char *out, size_t bytes)
+{
+    size_t len = 0;
+    out[0] = '\0';
+    for (unsigned i = 0; i < g->count && len < bytes; i++)
+        len += (size_t)snprintf(out + len, bytes - len, "%s%s", i ? "; " : "", g->parts[i].text);
 }

@@ -111,8 +111,26 @@ const struct fault *fault_find(const char *name);
 int fault_sets_parse(const char *text, struct fault_set sets[FAULT_SETS_MAX], unsigned *count,
                      struct err *err);
 unsigned fault_set_needs(const struct fault_set *set);
+unsigned fault_sets_needs(const struct fault_set *sets, unsigned count);
 /* Returns a bit for each of the sets that has a gray fault. */
 uint64_t fault_sets_gray(const struct fault_set *sets, unsigned count);
+
+/* Gives a fleet that has not been started what faults with these needs require of it, including the
+ * proxy. `clients` is the number of those that must still be able to connect. */
+int fault_prepare_fleet(struct fleet *c, unsigned needs, uint64_t seed, uint32_t clients,
+                        struct err *err);
+
+/* One injection of a set, whose parts are active together. */
+struct fault_group {
+    struct fault_run parts[FAULT_PARTS_MAX];
+    unsigned count;
+    uint64_t seed;
+};
+void fault_group_begin(struct fault_group *g, const struct fault_set *set, struct fleet *c,
+                       unsigned site, struct observer *o, uint64_t seed);
+/* If the run is interrupted, it only releases the faults, and leaves the nodes as they are. */
+void fault_group_end(struct fault_group *g);
+void fault_group_describe(const struct fault_group *g, char *out, size_t bytes);
 
 /* Before fault_begin, the caller may set `step`, which the fault otherwise chooses. */
 void fault_init(struct fault_run *f, const struct fault *fault, struct fleet *c, unsigned site,
@@ -120,8 +138,6 @@ void fault_init(struct fault_run *f, const struct fault *fault, struct fleet *c,
 void fault_begin(struct fault_run *f);
 void fault_tick(struct fault_run *f);
 void fault_end(struct fault_run *f);
-/* Takes the place of fault_end when the run is interrupted. */
-void fault_abandon(struct fault_run *f);
 
 /* ---- helpers for the implementations of faults ---- */
 
