@@ -20,11 +20,12 @@ bool child_exists(const char *name)
         return access(name, F_OK) == 0;
     for (at = at ? at : "/bin:/usr/bin"; name[0]; at++) {
         char path[PATH_MAX];
-        const int len = (int)strcspn(at, ":");
+        const char *end = strchrnul(at, ':');
+        const int len = (int)(end - at);
         snprintf(path, sizeof(path), "%.*s%s%s", len, at, len > 0 ? "/" : "", name);
         if (access(path, F_OK) == 0)
             return true;
-        at += len;
+        at = end;
         if (!*at)
             break;
     }

@@ -52,7 +52,8 @@ static size_t list_processes(struct process **out)
         return 0;
     for (const struct dirent *entry; (entry = readdir(proc)) != nullptr;) {
         pid_t pid = (pid_t)strtol(entry->d_name, nullptr, 10);
-        if (pid > 0 && read_process(pid, &(*out)[count]) && ++count == space) {
+        count += pid > 0 && read_process(pid, &(*out)[count]);
+        if (count == space) {
             space *= 2;
             *out = mem_realloc(*out, space * sizeof(**out));
         }
