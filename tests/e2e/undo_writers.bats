@@ -12,7 +12,7 @@ setup() {
 }
 
 start() {
-    start_secure_cluster 1
+    start_secure_cluster 1 --trailing-entries 150
     RAFTKV_ENDPOINTS=$(secure_endpoints)
     export RAFTKV_ENDPOINTS RAFTKV_TLS_CA=$CERTS/ca.crt RAFTKV_TOKEN
     raftkv-ctl put cfg/a anonymous
@@ -51,7 +51,7 @@ writers() { raftkv-ctl history --writers "$@" | cut -f 3,4 | xargs; }
 # bats test_tags=full
 @test "no change gets the wrong writer among concurrent ones, over many pages, or before the log begins" {
     start
-    local user jobs=()
+    local user last jobs=()
     head -c 600000 /dev/urandom >large
     for user in ann bob; do
         for _ in {1..20}; do RAFTKV_TOKEN=${!user} raftkv-ctl put cfg/a "$user"; done >/dev/null 3>&- &
@@ -63,11 +63,9 @@ writers() { raftkv-ctl history --writers "$@" | cut -f 3,4 | xargs; }
     raftkv-ctl history --writers cfg/a | cut -f 3,5 >pairs
     run -1 grep -vP '^(-\t.*|(\w+)\t\2)$' pairs
     [ "$(grep -cv '^-' pairs)" -gt 20 ]
-    stop_node node1 # which flushes
-    restart_node node1 --trailing-entries 0
-    secure_ready node1
-    is_compacted() { [ "$(writers cfg/large)" = '- put - put - put - put - put - put' ]; }
-    wait_until "$E2E_WAIT_SECONDS" is_compacted
+    last=$(raftkv-ctl put cfg/last x)
+    raftkv-bench -w put --clients 4 --count 500 --keys 10 >bench.out
+    log_compacted node1 "$last"
     RAFTKV_TOKEN=$bob raftkv-ctl delete cfg/large
     assert_equal "$(writers cfg/large)" '- put - put - put - put - put - put bob delete'
 }
