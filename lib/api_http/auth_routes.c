@@ -55,11 +55,13 @@ static int decode_name(struct slice segment, char storage[AUTH_NAME_BYTES + 1], 
 
 static int decode_read(struct http_exchange *x, struct slice argument, struct err *err)
 {
-    static const struct query_parameter names[] = {{.name = "timeout"}, {.name = "user"}};
     struct api_request *q = &x->call.request;
     q->auth_read.subject = route_in(x)->subject;
     bool tokens = q->auth_read.subject == API_AUTH_TOKENS;
-    int code = keep_parameters(x, names, tokens ? 2 : 1, err);
+    bool users = q->auth_read.subject == API_AUTH_USERS, with_ids;
+    const struct query_parameter names[] = {{.name = "timeout"}, {.name = tokens ? "user" : "ids"}};
+    int code = keep_parameters(x, names, tokens || users ? 2 : 1, err);
+    code = code || !users ? code : query_flag(&x->parameters[1], &with_ids, err);
     code = code ? code : query_timeout(&x->parameters[0], &q->timeout_ms, err);
     if (code == 0 && tokens && x->parameters[1].seen) {
         q->auth_read.name = given_bytes(&x->parameters[1]);
@@ -75,7 +77,10 @@ static void encode_read(const struct http_exchange *x, const struct api_response
                         struct reply *reply)
 {
     struct api_error e;
-    if (api_auth_read_encode(response->auth, &x->call.request, reply->body) == 0)
+    bool with_ids = false;
+    if (x->call.request.auth_read.subject == API_AUTH_USERS)
+        query_flag(&x->parameters[1], &with_ids, nullptr);
+    if (api_auth_read_encode(response->auth, &x->call.request, with_ids, reply->body) == 0)
         return;
     api_error_set(&e, ERR_TOO_LARGE, OUTCOME_NONE,
                   "the reply would exceed %zu bytes; ask for one user or role at a time",

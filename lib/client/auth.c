@@ -35,9 +35,10 @@ static int accept_subjects(const struct call *call, struct client_reply *reply, 
 int client_auth_read(struct client *c, enum reply_auth_kind kind, const char *name,
                      struct client_reply *reply, struct reply_auth *out, struct err *err)
 {
-    static const char *const paths[] = {[REPLY_CALLER] = "/auth",  [REPLY_USER] = "/users/*",
-                                        [REPLY_ROLE] = "/roles/*", [REPLY_USERS] = "/users",
-                                        [REPLY_ROLES] = "/roles",  [REPLY_TOKENS] = "/tokens"};
+    static const char *const paths[] = {[REPLY_CALLER] = "/auth",       [REPLY_USER] = "/users/*",
+                                        [REPLY_ROLE] = "/roles/*",      [REPLY_USERS] = "/users",
+                                        [REPLY_ROLES] = "/roles",       [REPLY_TOKENS] = "/tokens",
+                                        [REPLY_USER_IDS] = "/users?ids"};
     *out = (struct reply_auth){};
     struct wanted wanted = {kind, out};
     struct call call = {

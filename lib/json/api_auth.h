@@ -22,8 +22,9 @@ int api_auth_request_decode(enum auth_action action, struct slice body,
 /* ---- responses ---- */
 
 int api_right_encode(const struct auth_right *right, struct buf *out);
-/* Encodes the subject of an API_AUTH_READ. */
-int api_auth_read_encode(const struct auth *auth, const struct api_request *q, struct buf *out);
+/* Encodes the subject of an API_AUTH_READ. `with_ids` concerns the list of users. */
+int api_auth_read_encode(const struct auth *auth, const struct api_request *q, bool with_ids,
+                         struct buf *out);
 int api_auth_change_encode(const struct auth_change *change, const struct api_response *response,
                            struct buf *out);
 

@@ -95,22 +95,22 @@ static int each_role(const struct auth *a, const struct auth_user *u,
     return code;
 }
 
-static int put_user(const struct auth *a, const struct auth_user *u, struct buf *out)
+static int put_user(const struct auth *a, const struct auth_user *u, bool with_id, struct buf *out)
 {
     int code = json_put_text_after(out, "{\"name\":", u->name);
-    code = code ? code : put_id(out, ",\"id\":", u->id);
+    code = code || !with_id ? code : put_id(out, ",\"id\":", u->id);
     code = code ? code : buf_append_str(out, ",\"roles\":[");
     code = code ? code : each_role(a, u, put_role_name, out);
     code = code ? code : json_put_bool_after(out, "],\"password\":", u->password[0] != '\0');
     return code ? code : buf_append_byte(out, '}');
 }
 
-static int put_users(const struct auth *a, struct buf *out)
+static int put_users(const struct auth *a, bool with_ids, struct buf *out)
 {
     int code = buf_append_str(out, "{\"users\":[");
     for (const struct auth_user *u = nullptr; code == 0 && (u = auth_next_user(a, u)) != nullptr;) {
         code = separate(out);
-        code = code ? code : put_user(a, u, out);
+        code = code ? code : put_user(a, u, with_ids, out);
     }
     return code ? code : buf_append_str(out, "]}");
 }
@@ -161,13 +161,14 @@ static int put_tokens(const struct auth *a, struct slice name, struct buf *out)
 
 /* ---- whole responses ---- */
 
-int api_auth_read_encode(const struct auth *auth, const struct api_request *q, struct buf *out)
+int api_auth_read_encode(const struct auth *auth, const struct api_request *q, bool with_ids,
+                         struct buf *out)
 {
     const struct slice name = q->auth_read.name;
     switch (q->auth_read.subject) {
     case API_AUTH_STATUS: return put_status(auth, q->caller.who, out);
-    case API_AUTH_USERS: return put_users(auth, out);
-    case API_AUTH_USER: return put_user(auth, auth_user_named(auth, name), out);
+    case API_AUTH_USERS: return put_users(auth, with_ids, out);
+    case API_AUTH_USER: return put_user(auth, auth_user_named(auth, name), false, out);
     case API_AUTH_ROLES: return put_roles(auth, out);
     case API_AUTH_ROLE: return put_role(auth_role_named(auth, name), out);
     case API_AUTH_TOKENS: return put_tokens(auth, name, out);

@@ -77,7 +77,7 @@ static void read_user(struct json_reader *r, void *out)
 {
     struct reply_subject *s = out;
     json_read_text(r, "name", true, s->name, sizeof(s->name));
-    read_id(r, false, s); /* release 0.5.0 sends none */
+    read_id(r, false, s);
     json_read_bool(r, "password", true, &s->password);
     read_roles(r, s);
 }
@@ -108,6 +108,7 @@ static const struct form {
     [REPLY_CALLER] = {nullptr, read_caller}, [REPLY_USER] = {nullptr, read_user},
     [REPLY_ROLE] = {nullptr, read_role},     [REPLY_USERS] = {"users", read_user},
     [REPLY_ROLES] = {"roles", read_role},    [REPLY_TOKENS] = {"tokens", read_token},
+    [REPLY_USER_IDS] = {"users", read_user},
 };
 
 struct reading {

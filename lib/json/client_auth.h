@@ -31,6 +31,7 @@ enum reply_auth_kind {
     REPLY_USER,
     REPLY_ROLE,
     REPLY_USERS,
+    REPLY_USER_IDS, /* the users with their ids */
     REPLY_ROLES,
     REPLY_TOKENS
 };

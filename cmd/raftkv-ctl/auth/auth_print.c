@@ -153,6 +153,7 @@ void print_auth(enum reply_auth_kind kind, const struct reply_auth *a)
     case REPLY_CALLER: print_caller(a->subjects); break;
     case REPLY_USER: print_user(a->subjects); break;
     case REPLY_ROLE: print_role(a->subjects); break;
+    case REPLY_USER_IDS:
     case REPLY_USERS: list_users(a); break;
     case REPLY_ROLES: list_roles(a); break;
     case REPLY_TOKENS: list_tokens(a); break;

@@ -201,7 +201,7 @@ int authors_open(struct ctl *c, struct authors **out, struct err *err)
     client_reply_init(&a->reply);
     code = client_new(&how, &a->client, err);
     if (code == 0)
-        code = client_auth_read(a->client, REPLY_USERS, nullptr, &a->reply, &a->users, err);
+        code = client_auth_read(a->client, REPLY_USER_IDS, nullptr, &a->reply, &a->users, err);
     if (code == 0)
         *out = a;
     else
