@@ -4,10 +4,10 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#include "cmd/raftkv-ctl/item_decoder.h"
 #include "cmd/raftkv-ctl/load_queue.h"
 #include "lib/base/clock.h"
 #include "lib/base/text_file.h"
-#include "lib/json/item_stream.h"
 #include "lib/kv/lease/lease.h"
 
 /* Items are held back, so that the target's keys can be read for many of them at once. */
@@ -60,9 +60,8 @@ struct load {
     struct ctl *c;
     struct load_queue *queue;
     struct load_outcome outcome;
-    struct item_stream stream;
-    enum item_origin origin; /* of the items so far; ITEM_OF_NOTHING before the first */
-    uint64_t line;           /* the number of lines that were taken */
+    struct item_decoder input;
+    uint64_t line; /* the number of lines that were taken */
     /* The numbers of keys that were left out: without a known time, and with no time left. */
     uint64_t untimed, expired;
     uint64_t flagged; /* the number of keys whose flags of Consul were dropped */
@@ -70,20 +69,14 @@ struct load {
     uint32_t held_count;
     struct reply_txn found; /* the target's keys for the next held items that need them */
     size_t found_used;
-    bool has_values;            /* an item so far has had a value */
-    bool has_plain, has_base64; /* an item so far is evidence against, or for, undecoded base64 */
 };
 
-/* Only a whole batch shows that an export has only keys, since etcd omits an empty value, or that it is in base64, since
- * consul kv import needs no field besides the key and the value. */
+/* Only a whole batch shows that an export has only keys, since etcd omits an empty value. */
 static int check_values(const struct load *l, struct err *err)
 {
-    if (l->has_base64 && !l->has_plain)
-        return err_set(
-            err, ERR_USAGE,
-            "all values look like base64, as in a file for consul kv import; give "
-            "--format consul to decode them, or --format dump to store them as they are");
-    if (l->has_values || empty_values)
+    if (item_decoder_check_base64(&l->input, err) != 0)
+        return ERR_USAGE;
+    if (l->input.has_values || empty_values)
         return 0;
     return err_set(err, ERR_USAGE,
                    "nothing was changed, because these keys have no values, as in an export with "
@@ -95,7 +88,7 @@ static int flush(struct load *l, uint32_t count, struct err *err)
     struct err flaw;
     const struct load_batch batch = {.count = count,
                                      .line = l->line,
-                                     .has_lines = !l->stream.is_nested,
+                                     .has_lines = !l->input.stream.is_nested,
                                      .refusal = check_values(l, &flaw) != 0 ? &flaw : nullptr};
     l->found_used = l->found.count; /* the write may change those keys */
     return load_queue_send(l->queue, batch, err);
@@ -108,46 +101,6 @@ static int add_write(struct load *l, const struct held_item *h, struct err *err)
     for (uint32_t due; code == 0 && (due = load_queue_due(l->queue)) > 0;)
         code = flush(l, due, err);
     return code;
-}
-
-/* A line with the fields of an export may have been decoded already, for example by jq. */
-static int decode_line(struct item_fields *fields, enum item_origin *origin,
-                       struct reply_item *item, struct err *err)
-{
-    if (item_stream_decode(fields, *origin, item, err) != 0)
-        return item_stream_decode(fields, *origin = ITEM_OF_DUMP, item, err);
-    const struct buf *decoded = *origin == ITEM_OF_ETCD ? &item->key : &item->value;
-    if (utf8_valid(decoded->data, decoded->len))
-        return 0;
-    reply_item_release(item);
-    return err_set(err, ERR_USAGE,
-                   "it may or may not be in base64; give --format %s or --format dump",
-                   formats[*origin]);
-}
-
-static int decode_item(struct load *l, struct item_fields *fields, enum item_origin origin,
-                       struct reply_item *item, struct err *err)
-{
-    if (format >= 0)
-        return item_stream_decode(fields, (enum item_origin)format, item, err);
-    const bool is_certain = origin == ITEM_OF_DUMP || origin == l->origin || l->stream.is_nested;
-    int code = is_certain ? item_stream_decode(fields, origin, item, err)
-                          : decode_line(fields, &origin, item, err);
-    /* An empty value, as that of a folder, is the same with and without base64. */
-    if (code != 0 || origin == l->origin ||
-        (!is_certain && origin == ITEM_OF_CONSUL && item->value.len == 0))
-        return code;
-    if (l->origin != ITEM_OF_NOTHING) {
-        reply_item_release(item);
-        return err_set(err, ERR_USAGE,
-                       "it has the format %s, and the items before it %s; give --format",
-                       formats[origin], formats[l->origin]);
-    }
-    if (origin != ITEM_OF_DUMP)
-        ctl_note("load: this is an export of %s, so its base64 is decoded",
-                 origin == ITEM_OF_ETCD ? "etcd" : "Consul");
-    l->origin = origin;
-    return 0;
 }
 
 /* A stated TTL comes first, then --ttl, and then the time that the key has left. */
@@ -230,67 +183,38 @@ static bool hold_item(struct load *l, const struct reply_item *item, struct load
         return false;
     }
     l->held[l->held_count++] =
-        (struct held_item){*item, terms, l->stream.item_line, l->stream.line};
+        (struct held_item){*item, terms, l->input.stream.item_line, l->input.stream.line};
     return true;
 }
 
-/* consul kv import reads only arrays. */
-static void note_look(struct load *l, const struct reply_item *item, const struct item_details *d)
+static int take_item(struct load *l, struct slice text, struct err *err)
 {
-    if (l->has_plain)
-        return;
-    const enum item_look look =
-        format < 0 && l->origin == ITEM_OF_DUMP && l->stream.is_nested && d->fits_consul
-            ? item_stream_look(slice_of(item->value.data, item->value.len))
-            : LOOKS_PLAIN;
-    l->has_plain = look == LOOKS_PLAIN;
-    l->has_base64 |= look == LOOKS_BASE64;
-}
-
-static int take_fields(struct load *l, struct item_fields *fields, struct err *err)
-{
-    const enum item_origin origin = item_stream_origin(fields);
     struct reply_item item;
     struct item_details details;
     struct load_terms terms;
-    int code = item_stream_details(fields, &details, err);
-    l->stream.is_partial = details.is_partial;
-    if (code == 0 && origin == ITEM_OF_NOTHING)
-        return 0;
-    if (code != 0 || decode_item(l, fields, origin, &item, err) != 0)
-        return err_prefix(err, "line %" PRIu64, l->stream.item_line);
-    note_look(l, &item, &details);
-    l->has_values |= item.has_value;
+    l->line = l->input.stream.item_line - 1;
+    int code = item_decoder_read(&l->input, text, &item, &details, err);
+    if (code != 0 || item.key.len == 0)
+        return code;
     l->flagged += details.has_flags;
     code = choose_terms(&item, &details, &terms, err);
     if (code != 0 || !hold_item(l, &item, terms))
         reply_item_release(&item);
     if (code != 0)
-        return err_prefix(err, "line %" PRIu64, l->stream.item_line);
-    l->line = l->stream.line;
+        return err_prefix(err, "line %" PRIu64, l->input.stream.item_line);
+    l->line = l->input.stream.line;
     return l->held_count == HELD_MAX ? place_held(l, err) : 0;
-}
-
-static int take_item(struct load *l, struct slice text, struct err *err)
-{
-    struct item_fields fields;
-    l->line = l->stream.item_line - 1;
-    if (item_stream_parse(text, &fields, err) != 0)
-        return err_prefix(err, "line %" PRIu64, l->stream.item_line);
-    const int code = take_fields(l, &fields, err);
-    item_fields_release(&fields);
-    return code;
 }
 
 static int take_items(struct load *l, struct slice rest, bool is_last, struct err *err)
 {
     struct slice item;
     int code;
-    while ((code = item_stream_next(&l->stream, &rest, &item, err)) == 0 && item.len > 0)
+    while ((code = item_stream_next(&l->input.stream, &rest, &item, err)) == 0 && item.len > 0)
         if (take_item(l, item, err) != 0)
             return err->code;
-    code = code || !is_last ? code : item_stream_end(&l->stream, err);
-    return code == 0 ? 0 : err_prefix(err, "line %" PRIu64, l->stream.item_line);
+    code = code || !is_last ? code : item_stream_end(&l->input.stream, err);
+    return code == 0 ? 0 : err_prefix(err, "line %" PRIu64, l->input.stream.item_line);
 }
 
 /* The items before an invalid one are placed too, and a failure of theirs comes first. */
@@ -318,12 +242,12 @@ static int take_file(struct load *l, struct text_file *file, struct err *err)
     struct buf text;
     int code = 0;
     buf_init(&text, 2 * (size_t)TEXT_PIECE_BYTES);
-    item_stream_init(&l->stream, ITEM_JSON_BYTES);
+    item_decoder_init(&l->input, "load", format);
     while (code == 0 && !file->ended) {
         code = read_piece(l, file, &text, err);
         code = code ? code : take_piece(l, slice_of(text.data, text.len), file->ended, err);
     }
-    item_stream_release(&l->stream);
+    item_decoder_release(&l->input);
     buf_release(&text);
     return code;
 }
@@ -331,7 +255,7 @@ static int take_file(struct load *l, struct text_file *file, struct err *err)
 /* Says what the target lacks although every write has succeeded, and returns whether there is any such thing. */
 static bool explain_gaps(const struct load *l, const char *name)
 {
-    const struct item_stream *s = &l->stream;
+    const struct item_stream *s = &l->input.stream;
     const uint64_t skipped = l->untimed + l->outcome.occupied;
     const bool is_cut = s->dumps_begun > s->dumps_ended;
     const bool is_empty = l->outcome.progress.keys + skipped + l->expired == 0;
@@ -366,9 +290,9 @@ static int report(struct load *l, const char *name, int code, const struct err *
     progress_end(&l->outcome.progress);
     if (code != 0) {
         status = ctl_failed(l->c, code, err, name);
-        if (l->stream.is_nested && l->outcome.progress.keys > 0)
+        if (l->input.stream.is_nested && l->outcome.progress.keys > 0)
             ctl_note("load: the first %" PRIu64 " keys were written", l->outcome.progress.keys);
-        else if (l->outcome.written > 0 && !l->stream.is_nested)
+        else if (l->outcome.written > 0 && !l->input.stream.is_nested)
             ctl_note("load: the first %" PRIu64 " lines, with %" PRIu64 " keys, were written",
                      l->outcome.written, l->outcome.progress.keys);
     } else if (l->c->output == OUTPUT_JSON) {
@@ -389,9 +313,7 @@ static int report(struct load *l, const char *name, int code, const struct err *
 
 static int run_load(struct ctl *c, int, const char *const *argv)
 {
-    struct load l = {.c = c,
-                     .outcome = {.target.c = c, .progress.on = isatty(STDERR_FILENO)},
-                     .origin = ITEM_OF_NOTHING};
+    struct load l = {.c = c, .outcome = {.target.c = c, .progress.on = isatty(STDERR_FILENO)}};
     struct text_file file;
     struct err err, last;
     int code = text_file_open(&file, argv[0], &err);
