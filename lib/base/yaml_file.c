@@ -2,6 +2,8 @@
 #include "lib/base/yaml_file.h"
 
 #include <errno.h>
+#include <search.h>
+#include <stdckdint.h>
 #include <stdlib.h>
 #include <string.h>
 #include <yaml.h>
@@ -12,6 +14,7 @@ enum {
     VALUE_BYTES = 64 << 10,
     STEPS_MAX = 4096, /* with aliases, a short text could otherwise stand for very many settings */
     NODES_MAX = 16384,
+    TREE_NODES_MAX = 4'000'000,
     DEPTH_MAX = 64,
     NUMBER_BYTES = 96,
 };
@@ -26,16 +29,27 @@ struct node {
 
 struct reader {
     struct node *nodes;
-    size_t node_count;
+    size_t node_count, nodes_max;
+    void *anchors; /* a tree of tsearch(3) */
     yaml_file_setting *each;
+    yaml_file_member *each_member;
+    size_t bytes_left; /* that the members of a tree may still have, with all aliases expanded */
     void *self;
     struct buf value;
     unsigned steps;
 };
 
+static const char merge_refusal[] = "merge keys are not supported; write the settings out";
+
 static int refuse(const struct node *node, const char *why, struct err *err)
 {
     return err_set(err, ERR_USAGE, "line %zu: %s", node->event.start_mark.line + 1, why);
+}
+
+static int refuse_syntax(const yaml_parser_t *parser, struct err *err)
+{
+    return err_set(err, ERR_USAGE, "line %zu: %s", parser->problem_mark.line + 1,
+                   parser->problem ? parser->problem : "this is not YAML");
 }
 
 /* ---- the tree ---- */
@@ -50,16 +64,36 @@ static const char *anchor_of(const yaml_event_t *e)
     }
 }
 
-/* An alias means the latest anchor of its name. */
+struct anchor {
+    const char *name;
+    size_t at; /* of the latest node that has it */
+};
+
+static int by_name(const void *a, const void *b)
+{
+    return strcmp(((const struct anchor *)a)->name, ((const struct anchor *)b)->name);
+}
+
+static void note_anchor(struct reader *r, size_t at)
+{
+    const struct anchor latest = {anchor_of(&r->nodes[at].event), at};
+    if (!latest.name)
+        return;
+    struct anchor **known = tfind(&latest, &r->anchors, by_name);
+    if (known)
+        (*known)->at = at;
+    else if (!tsearch(mem_dup(&latest, sizeof(latest)), &r->anchors, by_name))
+        mem_exhausted();
+}
+
 static int resolve_alias(struct reader *r, struct node *alias, struct err *err)
 {
-    while (alias->target-- > 0) {
-        const struct node *n = &r->nodes[alias->target];
-        const char *anchor = anchor_of(&n->event);
-        if (anchor && strcmp(anchor, (const char *)alias->event.data.alias.anchor) == 0)
-            return n->end > 0 ? 0 : refuse(alias, "an anchor contains itself", err);
-    }
-    return refuse(alias, "an alias has no anchor", err);
+    const struct anchor wanted = {.name = (const char *)alias->event.data.alias.anchor};
+    struct anchor **known = tfind(&wanted, &r->anchors, by_name);
+    if (!known)
+        return refuse(alias, "an alias has no anchor", err);
+    alias->target = (*known)->at;
+    return r->nodes[alias->target].end > 0 ? 0 : refuse(alias, "an anchor contains itself", err);
 }
 
 static int load(struct reader *r, yaml_parser_t *parser, struct err *err)
@@ -68,8 +102,7 @@ static int load(struct reader *r, yaml_parser_t *parser, struct err *err)
     while (r->node_count == 0 || depth > 0) {
         yaml_event_t e;
         if (!yaml_parser_parse(parser, &e))
-            return err_set(err, ERR_USAGE, "line %zu: %s", parser->problem_mark.line + 1,
-                           parser->problem ? parser->problem : "this is not YAML");
+            return refuse_syntax(parser, err);
         const yaml_event_type_t type = e.type;
         bool opens = type == YAML_SEQUENCE_START_EVENT || type == YAML_MAPPING_START_EVENT;
         if (!opens && type != YAML_SCALAR_EVENT && type != YAML_ALIAS_EVENT) {
@@ -85,7 +118,8 @@ static int load(struct reader *r, yaml_parser_t *parser, struct err *err)
             r->nodes = mem_realloc(r->nodes, (2 * at + 1) * sizeof(*r->nodes));
         struct node *n = &r->nodes[at];
         *n = (struct node){.event = e, .end = opens ? 0 : at + 1, .target = at};
-        if (r->node_count == NODES_MAX || (opens && depth == DEPTH_MAX))
+        note_anchor(r, at);
+        if (r->node_count == r->nodes_max || (opens && depth == DEPTH_MAX))
             return refuse(n, "the file has too many values, or nests them too deeply", err);
         if (type == YAML_ALIAS_EVENT && resolve_alias(r, n, err) != 0)
             return ERR_USAGE;
@@ -200,7 +234,7 @@ static int read_mapping(struct reader *r, const char *section, const struct node
         else if (++r->steps > STEPS_MAX)
             code = refuse(key, "the file has too many settings", err);
         else if (strcmp(text_of(key), "<<") == 0)
-            code = refuse(key, "merge keys are not supported; write the settings out", err);
+            code = refuse(key, merge_refusal, err);
         else if (value->event.type == YAML_MAPPING_START_EVENT && !section)
             code = read_mapping(r, text_of(key), value, err);
         else
@@ -209,29 +243,128 @@ static int read_mapping(struct reader *r, const char *section, const struct node
     return code;
 }
 
+/* ---- trees ---- */
+
+static struct slice bytes_of(const struct node *scalar)
+{
+    return slice_of(scalar->event.data.scalar.value, scalar->event.data.scalar.length);
+}
+
+/* A tag such as !!binary or !include would make the value differ from its text. */
+static bool has_foreign_tag(const yaml_event_t *e)
+{
+    static const char *const plain[] = {YAML_STR_TAG, YAML_INT_TAG, YAML_FLOAT_TAG, YAML_BOOL_TAG,
+                                        YAML_MAP_TAG};
+    const yaml_char_t *tag =
+        e->type == YAML_SCALAR_EVENT ? e->data.scalar.tag : e->data.mapping_start.tag;
+    for (size_t i = 0; tag && i < sizeof(plain) / sizeof(plain[0]); i++)
+        if (strcmp((const char *)tag, plain[i]) == 0)
+            return false;
+    return tag != nullptr;
+}
+
+static const char *flaw_of_member(const struct node *key, const struct node *value)
+{
+    if (!text_of(key))
+        return "a key must be a text";
+    if (strcmp(text_of(key), "<<") == 0)
+        return merge_refusal;
+    if (value->event.type == YAML_SEQUENCE_START_EVENT)
+        return "a list could be one value or several keys; put it in quotes, or name its items";
+    if (has_foreign_tag(&key->event) || has_foreign_tag(&value->event))
+        return "a tag is not supported; write the value out, or put it in quotes";
+    if (is_null(value))
+        return "null could mean an empty value or no key; write \"\", or remove the line";
+    return nullptr;
+}
+
+/* NOLINTNEXTLINE(misc-no-recursion): the callback limits the depth */
+static int walk_mapping(struct reader *r, const struct node *mapping, unsigned depth,
+                        struct err *err)
+{
+    constexpr size_t overhead_bytes = 16;
+    int code = 0;
+    for (size_t at = mapping->target + 1; code == 0 && at < mapping->end;
+         at = r->nodes[r->nodes[at].end].end) {
+        const struct node *key = node_at(r, at), *value = node_at(r, r->nodes[at].end);
+        const char *flaw = flaw_of_member(key, value);
+        if (flaw)
+            return refuse(&r->nodes[at], flaw, err);
+        const bool is_mapping = value->event.type == YAML_MAPPING_START_EVENT;
+        const struct yaml_member m = {depth, r->nodes[at].event.start_mark.line + 1, bytes_of(key),
+                                      is_mapping ? slice_str("") : bytes_of(value), is_mapping};
+        if (ckd_sub(&r->bytes_left, r->bytes_left, m.name.len + m.value.len + overhead_bytes))
+            return refuse(key, "the aliases expand to far more than the file has", err);
+        code = r->each_member(r->self, &m, err);
+        if (code == 0 && is_mapping)
+            code = walk_mapping(r, value, depth + 1, err);
+    }
+    return code;
+}
+
+/* A last "---" begins a document that is empty, and is harmless. */
+static int check_end(yaml_parser_t *parser, struct err *err)
+{
+    for (bool ended = false; !ended;) {
+        struct node n = {};
+        if (!yaml_parser_parse(parser, &n.event))
+            return refuse_syntax(parser, err);
+        const yaml_event_type_t type = n.event.type;
+        ended = type == YAML_STREAM_END_EVENT || type == YAML_NO_EVENT;
+        const bool is_empty = ended || type == YAML_DOCUMENT_START_EVENT ||
+                              type == YAML_DOCUMENT_END_EVENT || is_null(&n);
+        const int code = is_empty ? 0 : refuse(&n, "the file has a second document", err);
+        yaml_event_delete(&n.event);
+        if (code != 0)
+            return code;
+    }
+    return 0;
+}
+
+/* ---- documents ---- */
+
 static int read_document(struct reader *r, struct err *err)
 {
     if (r->node_count == 0 || is_null(r->nodes))
         return 0;
     if (r->nodes->event.type != YAML_MAPPING_START_EVENT)
         return refuse(r->nodes, "the file must consist of lines of the form KEY: VALUE", err);
-    return read_mapping(r, nullptr, r->nodes, err);
+    return r->each ? read_mapping(r, nullptr, r->nodes, err) : walk_mapping(r, r->nodes, 0, err);
 }
 
-int yaml_file_read(struct slice text, yaml_file_setting *each, void *self, struct err *err)
+static int read_text(struct reader *r, struct slice text, struct err *err)
 {
-    struct reader r = {.each = each, .self = self};
     yaml_parser_t parser;
     if (!yaml_parser_initialize(&parser))
         mem_exhausted();
     yaml_parser_set_input_string(&parser, text.len ? text.data : (const uint8_t *)"", text.len);
-    buf_init(&r.value, VALUE_BYTES);
-    int code = load(&r, &parser, err);
-    code = code ? code : read_document(&r, err);
-    buf_release(&r.value);
-    for (size_t at = 0; at < r.node_count; at++)
-        yaml_event_delete(&r.nodes[at].event);
-    mem_free(r.nodes);
+    buf_init(&r->value, VALUE_BYTES);
+    int code = load(r, &parser, err);
+    if (code == 0 && r->each_member)
+        code = check_end(&parser, err);
+    code = code ? code : read_document(r, err);
+    buf_release(&r->value);
+    tdestroy(r->anchors, mem_free);
+    for (size_t at = 0; at < r->node_count; at++)
+        yaml_event_delete(&r->nodes[at].event);
+    mem_free(r->nodes);
     yaml_parser_delete(&parser);
     return code;
+}
+
+int yaml_file_read(struct slice text, yaml_file_setting *each, void *self, struct err *err)
+{
+    struct reader r = {.nodes_max = NODES_MAX, .each = each, .self = self};
+    return read_text(&r, text, err);
+}
+
+int yaml_file_walk(struct slice text, yaml_file_member *each, void *self, struct err *err)
+{
+    constexpr size_t expansion_max = 64;
+    constexpr size_t allowance_bytes = 1 << 20;
+    struct reader r = {.nodes_max = TREE_NODES_MAX,
+                       .each_member = each,
+                       .bytes_left = expansion_max * text.len + allowance_bytes,
+                       .self = self};
+    return read_text(&r, text, err);
 }

@@ -1,4 +1,4 @@
-/* Reads a configuration in YAML, through libyaml: a mapping whose values may be mappings once more. */
+/* Reads YAML through libyaml: a configuration, whose values may be mappings once more, or a tree of any depth. */
 #ifndef RAFTKV_BASE_YAML_FILE_H
 #define RAFTKV_BASE_YAML_FILE_H
 
@@ -19,6 +19,20 @@ typedef int yaml_file_setting(void *self, const struct yaml_setting *setting, st
 /* Passes each setting of the first document to `each`, except those that are null. Returns the first
  * error of `each`, or ERR_USAGE; the message then begins with the number of the line. */
 int yaml_file_read(struct slice text, yaml_file_setting *each, void *self, struct err *err);
+
+/* A member of a tree. The slices are valid only during the call that receives them. */
+struct yaml_member {
+    unsigned depth; /* the number of members that enclose it */
+    size_t line;
+    struct slice name, value; /* as they were typed, without quotes and escapes */
+    bool is_mapping;          /* its members follow it, and it has no value */
+};
+
+typedef int yaml_file_member(void *self, const struct yaml_member *member, struct err *err);
+
+/* Passes each member of a tree of mappings and scalars to `each`, which must limit the depth. Lists, nulls, tags that change a
+ * value, and further documents are refused. Returns the first error of `each`, or ERR_USAGE. */
+int yaml_file_walk(struct slice text, yaml_file_member *each, void *self, struct err *err);
 
 /* Parses a number of YAML whose value is whole, such as 1_000, 0b11, 0o17, 2.0 or 8.589934592e+09. */
 bool yaml_file_whole_number(const char *text, int64_t *value);
