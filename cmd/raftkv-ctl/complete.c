@@ -172,7 +172,7 @@ static const struct {
     {"USER", nullptr, offer_users},        {"ROLE", nullptr, offer_roles},
     {"ACCESS", nullptr, offer_accesses},   {"CONTEXT", nullptr, context_offer},
     {"CMD", nullptr, offer_files},         {"KEY", nullptr, offer_keys},
-    {"PREFIX", nullptr, offer_keys},
+    {"PREFIX", nullptr, offer_keys},       {"SOURCE", &sync_command, offer_files},
 };
 
 void ctl_complete(struct ctl *c, struct completion *to, const char *what)

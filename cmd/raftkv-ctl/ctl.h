@@ -56,8 +56,7 @@ extern const struct ctl_command put_command, get_command, delete_command, batch_
     import_etcd_command, auth_command, user_command, role_command, token_command, index_command,
     find_command, mirror_command, shard_command, ls_command, du_command, history_command,
     diff_command, revert_command, undo_command, context_command, archive_command, top_command,
-    init_command;
-extern const struct ctl_command env_command;
+    init_command, env_command, sync_command;
 
 #define WHEN_HELP "WHEN is " MOMENT_FORMS ".\n"
 

@@ -6,6 +6,7 @@
 #include "cmd/raftkv-ctl/ctl.h"
 #include "cmd/raftkv-ctl/lease_ends.h"
 #include "cmd/raftkv-ctl/spool.h"
+#include "cmd/raftkv-ctl/sync/folder.h"
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
@@ -14,7 +15,16 @@
 
 enum { PAGE_ITEMS = 1000 };
 
-static const struct opt dump_options[] = {PREFIX_OPTION};
+static const char *dump_dir;
+
+static const struct opt dump_options[] = {
+    PREFIX_OPTION,
+    {.name = "to-dir",
+     .type = OPT_STRING,
+     .value = &dump_dir,
+     .argument = "DIR",
+     .help = "write each value to a file below DIR, as sync reads them"},
+};
 
 /* How often a dump follows a key from a lease that has ended to its next one. */
 constexpr unsigned SUCCESSORS_MAX = 64;
@@ -81,10 +91,9 @@ static int print_items(struct ctl *c, const struct api_page *page, struct lease_
     return code;
 }
 
-static int run_dump(struct ctl *c, int argc, const char *const *argv)
+static int print_keys(struct ctl *c, const char *prefix)
 {
-    struct client_scan scan = {
-        .prefix = slice_str(argc > 0 ? argv[0] : ""), .at = CLIENT_NOW, .limit = PAGE_ITEMS};
+    struct client_scan scan = {.prefix = slice_str(prefix), .at = CLIENT_NOW, .limit = PAGE_ITEMS};
     struct key_progress progress = {.on = isatty(STDERR_FILENO) && !isatty(STDOUT_FILENO)};
     struct api_page page;
     struct lease_ends ends = {};
@@ -123,6 +132,12 @@ static int run_dump(struct ctl *c, int argc, const char *const *argv)
     return EXIT_DONE;
 }
 
+static int run_dump(struct ctl *c, int argc, const char *const *argv)
+{
+    const char *prefix = argc > 0 ? argv[0] : "";
+    return dump_dir ? folder_dump(c, prefix, dump_dir) : print_keys(c, prefix);
+}
+
 const struct ctl_command dump_command = {
     .command =
         {
@@ -130,7 +145,8 @@ const struct ctl_command dump_command = {
             .usage = "[options] [PREFIX]",
             .summary = "print keys and values of one moment, as JSON lines",
             .footer = "The load command reads this output, and recognizes one that was cut.\n\n"
-                      "  raftkv-ctl dump cfg/ >cfg.jsonl\n",
+                      "  raftkv-ctl dump cfg/ >cfg.jsonl\n"
+                      "  raftkv-ctl dump cfg/ --to-dir ./config\n",
             .options = dump_options,
             .option_count = sizeof(dump_options) / sizeof(dump_options[0]),
             .operands_max = 1,

@@ -9,7 +9,7 @@
 
 enum { READ_BYTES = 1 << 16 };
 
-static int read_all(int fd, const char *name, struct buf *out, struct err *err)
+int ctl_read_fd(int fd, const char *name, struct buf *out, struct err *err)
 {
     for (;;) {
         if (out->len == out->max)
@@ -33,11 +33,11 @@ static int read_all(int fd, const char *name, struct buf *out, struct err *err)
 int ctl_read_file(const char *path, struct buf *out, struct err *err)
 {
     if (strcmp(path, "-") == 0)
-        return read_all(STDIN_FILENO, "standard input", out, err);
+        return ctl_read_fd(STDIN_FILENO, "standard input", out, err);
     int fd = open(path, O_RDONLY | O_CLOEXEC);
     if (fd < 0)
         return err_errno(err, ERR_USAGE, errno, "cannot open %s", path);
-    int code = read_all(fd, path, out, err);
+    int code = ctl_read_fd(fd, path, out, err);
     close(fd);
     return code;
 }

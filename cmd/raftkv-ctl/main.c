@@ -32,6 +32,7 @@ static const struct program_command *const commands[] = {
     &index_command.command,
 
     PROGRAM_HEADING("Commands for copying keys in and out"),
+    &sync_command.command,
     &dump_command.command,
     &load_command.command,
     &import_etcd_command.command,

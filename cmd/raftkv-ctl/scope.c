@@ -15,7 +15,7 @@ static const struct ctl_scope scopes[] = {
     {"node health doctor context certs init", nullptr, .clusters = SCOPE_ANY},
 
     {"status top dump", nullptr, .clusters = SCOPE_REPORT},
-    {"load revert undo", nullptr, .clusters = SCOPE_STORE},
+    {"load revert undo sync", nullptr, .clusters = SCOPE_STORE},
     {"backup", nullptr, .clusters = SCOPE_STORE, .fencing = FENCES_UNUSED},
     {"auth", "status", .clusters = SCOPE_REPORT},
     {"member user role token index shard", "list show", .clusters = SCOPE_REPORT},

@@ -25,7 +25,7 @@ expected_status() { echo 0; }
     local command
     cd "$BATS_TEST_TMPDIR"
     split_page raftkv-ctl.1
-    for command in put get delete scan ls du add txn batch dump load history diff undo revert watch lock lease \
+    for command in put get delete scan ls du add txn batch dump load sync history diff undo revert watch lock lease \
         status doctor top health member leader node backup; do
         grep -qE "raftkv-ctl $command( |\$)" ./*.command || fail "$command has no example"
     done

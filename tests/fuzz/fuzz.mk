@@ -11,6 +11,7 @@ $(fuzzers): $(OUT)/%: $(OUT)/obj/%.o $(archives) $(OUT)/flags
 	$(Q)$(CC) $(ALL_CFLAGS) $(ALL_LDFLAGS) -fsanitize=fuzzer -o $@ $(filter %.o,$^) $(filter %.a,$^) $(LIBS)
 $(filter $(OUT)/tests/fuzz/fuzz_etcd_dir_%,$(fuzzers)): $(call objects,tests/support/etcd_maker.c tests/support/kv_maker.c)
 $(OUT)/tests/fuzz/fuzz_revert_plan: $(call objects,cmd/raftkv-ctl/undo/plan.c)
+$(OUT)/tests/fuzz/fuzz_sync_settings: $(call objects,cmd/raftkv-ctl/sync/settings_file.c cmd/raftkv-ctl/sync/key_set.c)
 $(OUT)/tests/fuzz/seeds: $(call objects,$(wildcard tests/fuzz/seeds*.c) $(patsubst %,tests/support/%.c,command_text etcd_maker kv_maker kv_pair)) $(archives) $(OUT)/flags
 	$(link)
 	$(Q)$(CC) $(ALL_CFLAGS) $(ALL_LDFLAGS) -o $@ $(filter %.o %.a,$^) $(LIBS)

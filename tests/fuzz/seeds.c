@@ -714,6 +714,14 @@ static void item_seeds(void)
     seed_text(6, "{\"header\":{},\"kvs\":[{\"key\":\"YQ==\"}],\"count\":1}{\"items\": []}");
 }
 
+static void sync_seeds(void)
+{
+    seeds_begin("fuzz_sync_settings");
+    seed_text(0, "{\"db\": {\"host\": \"a\\u00e9\", \"port\": 1.0e3},\n\"on\": true, \"x\": {}}");
+    seed_text(1, "---\na: &x\n  b: !!str 01\n  c: |\n    text\nd: *x\ne: {f: 'g', h: \"\"}\n...\n");
+    seed_text(2, "# note\nexport A=1 # one\nB = \"x\\n\\$y\nz\"\nC='$D'\nE=\n");
+}
+
 static void log_page_seeds(void)
 {
     const struct log_page page = {.after = {7, 2, .crc = 1},
@@ -758,6 +766,7 @@ int main(int argc, char **argv)
     grpc_seeds();
     plan_seeds(&b);
     item_seeds();
+    sync_seeds();
     archive_seeds(&b);
     log_page_seeds();
     etcd_seeds(&b);

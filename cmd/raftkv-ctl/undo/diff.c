@@ -4,10 +4,9 @@
 #include "cmd/raftkv-ctl/archive/access.h"
 #include "cmd/raftkv-ctl/spool.h"
 #include "cmd/raftkv-ctl/undo/backup_rows.h"
+#include "cmd/raftkv-ctl/undo/line_diff.h"
 #include "cmd/raftkv-ctl/undo/when.h"
 #include "lib/base/check.h"
-
-enum { EXIT_DIFFERENT = 1 };
 
 static const char *diff_prefix, *diff_backup;
 static uint64_t diff_from, diff_archived, diff_to = CLIENT_NOW;
@@ -66,6 +65,22 @@ static void print_line(char sign, const struct row *row)
     putchar('\n');
 }
 
+static void print_text(const struct row *from, const struct row *to)
+{
+    const struct slice *before = from ? &from->value : nullptr, *after = to ? &to->value : nullptr;
+    const struct row *either = from ? from : to;
+    ASSERT(either);
+    if (diff_keys_only || !line_diff_suits(before, after)) {
+        print_line('-', from);
+        print_line('+', to);
+        return;
+    }
+    putchar(from && to ? '~' : from ? '-' : '+');
+    print_escaped(either->key);
+    putchar('\n');
+    line_diff_print(before, after);
+}
+
 static void print_json(const char *lead, const struct row *row)
 {
     struct buf item;
@@ -87,8 +102,7 @@ static int compare(void *diff, const struct row *from, const struct row *to, str
         print_json(",\"to\":", to);
         puts("}");
     } else {
-        print_line('-', from);
-        print_line('+', to);
+        print_text(from, to);
     }
     return ferror(stdout) ? err_set(err, ERR_IO, "cannot write the output") : 0;
 }
@@ -140,6 +154,7 @@ const struct ctl_command diff_command = {
                 .summary = "print how keys differ between two moments, or from a backup",
                 .footer = WHEN_HELP
                 "A line with - has a key and its earlier value, and one with + its later value.\n"
+                "Text of several lines is compared by lines, which are indented below the key.\n"
                 "The exit status is 0 if nothing differs, 1 if something does, and higher after an "
                 "error.\n\n"
                 "  raftkv-ctl diff --prefix cfg/ --from 10m\n",

@@ -5,6 +5,7 @@
 #include <unistd.h>
 
 #include "cmd/raftkv-ctl/rights.h"
+#include "cmd/raftkv-ctl/undo/line_diff.h"
 #include "lib/base/check.h"
 #include "lib/client/coordinate.h"
 
@@ -70,21 +71,40 @@ static bool changes_life(const struct row *old, const struct row *now)
 
 /* ---- actions ---- */
 
-int planning_print_action(const struct ctl *c, enum action action, struct slice key,
-                          struct err *err)
+static void print_member(const char *name, struct slice bytes)
 {
     struct buf member;
+    buf_init(&member, ITEM_JSON_BYTES);
+    ASSERT(json_bytes_member(name, bytes, &member) == 0);
+    printf(",%s", (const char *)member.data);
+    buf_release(&member);
+}
+
+/* The values of `from` and `to` are printed too, unless those are NULL. */
+static int print_action(const struct ctl *c, enum action action, struct slice key,
+                        const struct row *from, const struct row *to, struct err *err)
+{
     if (c->output == OUTPUT_JSON) {
-        buf_init(&member, ITEM_JSON_BYTES);
-        ASSERT(json_bytes_member("key", key, &member) == 0);
-        printf("{\"action\":\"%s\",%s}\n", action_names[action], (const char *)member.data);
-        buf_release(&member);
+        printf("{\"action\":\"%s\"", action_names[action]);
+        print_member("key", key);
+        if (from)
+            print_member("from", from->value);
+        if (to)
+            print_member("to", to->value);
+        puts("}");
     } else {
         printf("%s\t", action_names[action]);
         print_escaped(key);
         putchar('\n');
+        line_diff_print(from ? &from->value : nullptr, to ? &to->value : nullptr);
     }
     return ferror(stdout) ? err_set(err, ERR_IO, "cannot write the output") : 0;
+}
+
+int planning_print_action(const struct ctl *c, enum action action, struct slice key,
+                          struct err *err)
+{
+    return print_action(c, action, key, nullptr, nullptr, err);
 }
 
 static int leave_alone(struct planning *p, enum action action, struct slice key, const char *why,
@@ -92,8 +112,12 @@ static int leave_alone(struct planning *p, enum action action, struct slice key,
 {
     char shown[SHOWN_KEY_BYTES];
     p->counts[action]++;
-    if (!p->plan)
-        return planning_print_action(p->c, action, key, err);
+    if (!p->plan) {
+        const int code = planning_print_action(p->c, action, key, err);
+        if (p->shows_values && p->c->output == OUTPUT_TEXT)
+            printf("  (%s)\n", why);
+        return code;
+    }
     progress_end(&p->progress);
     ctl_note("%s: %s is left alone, because %s", p->c->command->name, shown_bytes(key, shown), why);
     return 0;
@@ -102,6 +126,11 @@ static int leave_alone(struct planning *p, enum action action, struct slice key,
 int planning_spare(struct planning *p, struct slice key, struct err *err)
 {
     return leave_alone(p, ACTION_SPARE, key, "it has changed since", err);
+}
+
+int planning_skip(struct planning *p, struct slice key, const char *why, struct err *err)
+{
+    return leave_alone(p, ACTION_SKIP, key, why, err);
 }
 
 bool planning_is_same(const struct row *old, const struct row *now)
@@ -118,8 +147,10 @@ int planning_restore(void *planning, const struct row *old, const struct row *no
     struct row step = old ? *old : (struct row){.key = either->key};
     bool alive = true, replaced = false;
     progress_add(&p->progress, 1);
-    if (planning_is_same(old, now))
+    if (planning_is_same(old, now)) {
+        p->unchanged++;
         return 0;
+    }
     if (!rights_allow(&p->caller, "write", step.key, step.key))
         return leave_alone(p, ACTION_DENY, step.key, "the user may not write it", err);
     if (changes_life(old, now) && !p->with_leases)
@@ -137,6 +168,8 @@ int planning_restore(void *planning, const struct row *old, const struct row *no
     step.writes = old != nullptr;
     step.created = alive;
     step.timestamp_ms = alive ? 0 : p->ttl_ms;
-    return p->plan ? plan_add(p->plan, &step, err)
-                   : planning_print_action(p->c, action, step.key, err);
+    if (p->plan)
+        return plan_add(p->plan, &step, err);
+    return p->shows_values ? print_action(p->c, action, step.key, now, old, err)
+                           : planning_print_action(p->c, action, step.key, err);
 }

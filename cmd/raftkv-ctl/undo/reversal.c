@@ -13,6 +13,12 @@
 struct reversal_options reversal_options;
 static const struct reversal_options *const o = &reversal_options;
 
+/* The writes of a sync do not affect its source, so it keeps no plan, and is simply repeated. Its dry run is a check. */
+static bool is_sync(const struct ctl *c)
+{
+    return c->command == &sync_command.command;
+}
+
 /* ---- the plan ---- */
 
 static int compare(const struct reversal *r, struct planning *p, struct err *err)
@@ -34,7 +40,7 @@ static void describe(const struct planning *p, char out[ERR_TEXT_BYTES])
 
 static void note_left_alone(const struct ctl *c, uint64_t leased, uint64_t denied)
 {
-    if (leased > 0)
+    if (leased > 0 && !is_sync(c))
         ctl_note("%s: keys that are left alone because %s: %" PRIu64 "; to restore them, %s",
                  c->command->name,
                  o->with_leases ? "their lease has ended"
@@ -66,6 +72,15 @@ static void print_command(uint64_t moment)
     fputc('\n', stderr);
 }
 
+static int drift_status(const struct planning *p)
+{
+    if (p->counts[ACTION_CREATE] + p->counts[ACTION_OVERWRITE] + p->counts[ACTION_DELETE] +
+            p->counts[ACTION_DENY] >
+        0)
+        return EXIT_DIFFERENT;
+    return p->counts[ACTION_SKIP] > 0 ? EXIT_INCOMPLETE : EXIT_DONE;
+}
+
 static int dry_run(struct ctl *c, const struct reversal *r)
 {
     struct planning p = {.c = c};
@@ -78,12 +93,15 @@ static int dry_run(struct ctl *c, const struct reversal *r)
     fflush(stdout);
     ctl_note("%s: nothing was changed; %s", c->command->name, text);
     note_left_alone(c, p.counts[ACTION_SKIP], p.counts[ACTION_DENY]);
+    if (is_sync(c))
+        return drift_status(&p);
     ctl_note("%s: this command carries out the plan:", c->command->name);
     print_command(p.moment);
     return EXIT_DONE;
 }
 
-static int prepare(struct ctl *c, const struct reversal *r, struct plan *plan, struct err *err)
+static int prepare(struct ctl *c, const struct reversal *r, struct plan *plan, uint64_t *unchanged,
+                   struct err *err)
 {
     struct planning p = {.c = c, .plan = plan};
     char text[ERR_TEXT_BYTES];
@@ -94,11 +112,20 @@ static int prepare(struct ctl *c, const struct reversal *r, struct plan *plan, s
     plan->at.denied = p.counts[ACTION_DENY];
     plan->at.flags = p.lacks_shards ? PLAN_LACKS_SHARDS : 0;
     code = code ? code : plan_finish(plan, client_cluster(c->client), err);
+    *unchanged = p.unchanged;
     describe(&p, text);
+    /* A script may have a wrong backup, or a wrong source or prefix for a sync. */
+    const bool asks_scripts =
+        is_sync(c) ? p.counts[ACTION_DELETE] > 0 : p.origin != BACKUP_OF_THIS_STORE;
     if (code == 0 && plan->at.steps > 0)
-        code = confirm_quietly(err, text, p.origin != BACKUP_OF_THIS_STORE);
+        code = confirm_quietly(err, text, asks_scripts);
     if (code != 0 || plan->at.steps == 0)
         return code;
+    if (is_sync(c)) {
+        if (plan->chunks > 1)
+            ctl_note("sync: this takes several writes; if it is interrupted, repeat it");
+        return 0;
+    }
     if (plan->chunks > 1)
         ctl_note("%s: this takes several writes; if it is interrupted, continue with --resume %s",
                  c->command->name, plan->path);
@@ -144,21 +171,34 @@ static int carry_out(struct ctl *c, struct plan *plan, struct receipt *receipt, 
     return code;
 }
 
-static int report(const struct ctl *c, const struct plan_progress *at)
+static void print_result(const struct ctl *c, const struct plan_progress *at, uint64_t unchanged)
 {
     const bool atomic = at->writes <= 1 && !o->resume;
-    const uint64_t changed = at->changed + at->spared;
-    if (c->output == OUTPUT_JSON)
+    if (c->output == OUTPUT_JSON) {
         printf("{\"put\":%" PRIu64 ",\"deleted\":%" PRIu64 ",\"changed\":%" PRIu64
-               ",\"leased\":%" PRIu64 ",\"refused\":%" PRIu64 ",\"denied\":%" PRIu64
-               ",\"atomic\":%s,\"version\":%" PRIu64 "}\n",
-               at->put, at->deleted, changed, at->leased, at->refused, at->denied,
-               atomic ? "true" : "false", at->version);
-    else if (at->put + at->deleted == 0)
-        puts("no key was reverted");
+               ",\"%s\":%" PRIu64 ",\"refused\":%" PRIu64 ",\"denied\":%" PRIu64
+               ",\"atomic\":%s,\"version\":%" PRIu64,
+               at->put, at->deleted, at->changed + at->spared, is_sync(c) ? "skipped" : "leased",
+               at->leased, at->refused, at->denied, atomic ? "true" : "false", at->version);
+        if (is_sync(c))
+            printf(",\"unchanged\":%" PRIu64, unchanged);
+        puts("}");
+        return;
+    }
+    if (at->put + at->deleted == 0)
+        fputs(is_sync(c) ? "no key was written" : "no key was reverted", stdout);
     else
-        printf("%" PRIu64 " put and %" PRIu64 " deleted, %s\n", at->put, at->deleted,
+        printf("%" PRIu64 " put and %" PRIu64 " deleted, %s", at->put, at->deleted,
                atomic ? "in one atomic write" : "in several writes, so not atomically");
+    if (is_sync(c))
+        printf("; %" PRIu64 " unchanged", unchanged);
+    putchar('\n');
+}
+
+static int report(const struct ctl *c, const struct plan_progress *at, uint64_t unchanged)
+{
+    const uint64_t changed = at->changed + at->spared;
+    print_result(c, at, unchanged);
     fflush(stdout);
     note_left_alone(c, at->leased, at->denied);
     const bool lacks_shards = at->flags & PLAN_LACKS_SHARDS;
@@ -172,7 +212,7 @@ static int report(const struct ctl *c, const struct plan_progress *at)
 }
 
 /* `code` is the result of making or opening the plan. */
-static int finish(struct ctl *c, struct plan *plan, int code, struct err *err)
+static int finish(struct ctl *c, struct plan *plan, uint64_t unchanged, int code, struct err *err)
 {
     const bool began = code == 0;
     const bool wrote_before = began && plan->at.writes > 0;
@@ -183,8 +223,11 @@ static int finish(struct ctl *c, struct plan *plan, int code, struct err *err)
     const bool refused =
         plan->at.writes == 0 && code != ERR_UNKNOWN && !client_is_outage(code, &c->reply);
     const bool keeps = code != 0 && (o->resume || (began && !refused));
-    int status = code == 0 ? report(c, &plan->at) : ctl_failed(c, code, err, nullptr);
-    if (keeps && began)
+    int status = code == 0 ? report(c, &plan->at, unchanged) : ctl_failed(c, code, err, nullptr);
+    if (keeps && is_sync(c))
+        ctl_note("sync: %" PRIu64 " of %" PRIu64 " keys are known to be done; repeat the command",
+                 plan_steps_done(&plan->at), plan->at.steps);
+    else if (keeps && began)
         ctl_note("%s: %" PRIu64 " of %" PRIu64
                  " keys are known to be done; continue with --resume %s, or delete that file",
                  c->command->name, plan_steps_done(&plan->at), plan->at.steps, plan->path);
@@ -192,9 +235,9 @@ static int finish(struct ctl *c, struct plan *plan, int code, struct err *err)
     if (is_revert && wrote_before && receipt.writes > 0)
         ctl_note("%s: the writes before the interruption need an undo of their own",
                  c->command->name);
-    if (is_revert)
+    if (is_revert || is_sync(c))
         receipt_print(c, &receipt);
-    plan_close(plan, !keeps);
+    plan_close(plan, !keeps || is_sync(c));
     return status;
 }
 
@@ -208,8 +251,9 @@ int reversal_run(struct ctl *c, const struct reversal *r)
         return command_usage(c->command, "--ttl needs --with-leases");
     if (o->dry_run)
         return dry_run(c, r);
-    const int code = prepare(c, r, &plan, &err);
-    return finish(c, &plan, code, &err);
+    uint64_t unchanged;
+    const int code = prepare(c, r, &plan, &unchanged, &err);
+    return finish(c, &plan, unchanged, code, &err);
 }
 
 int reversal_resume(struct ctl *c, bool has_more)
@@ -221,5 +265,5 @@ int reversal_resume(struct ctl *c, bool has_more)
                              "--resume cannot be combined with other options of this command, or "
                              "with an argument");
     const int code = reopen(c, &plan, &err);
-    return finish(c, &plan, code, &err);
+    return finish(c, &plan, 0, code, &err);
 }

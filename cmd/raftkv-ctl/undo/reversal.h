@@ -1,4 +1,4 @@
-/* What revert and undo share: the dry run, the plan, the question, the writes and their report, and --resume. */
+/* What revert, undo and sync share: the dry run, the plan, the question, the writes and their report, and --resume. */
 #ifndef RAFTKV_CMD_CTL_REVERSAL_H
 #define RAFTKV_CMD_CTL_REVERSAL_H
 

@@ -96,6 +96,10 @@ static int fetch_page(struct rows *r, struct err *err)
 
 int rows_next(struct rows *r, const struct row **row, struct err *err)
 {
+    if (r->list) {
+        *row = r->count < r->list_count ? r->list[r->count++] : nullptr;
+        return 0;
+    }
     if (!r->begun)
         buf_init(&r->page, LIMIT_CLIENT_REPLY_BYTES);
     while (r->rest.len == 0 && (r->more || !r->begun)) {

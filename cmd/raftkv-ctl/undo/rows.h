@@ -8,6 +8,8 @@
 
 struct backup_rows;
 
+enum { EXIT_DIFFERENT = 1 }; /* of a command that compares, as in diff(1) */
+
 /* The keys that a command concerns: one key, or all with a prefix. */
 struct selection {
     struct slice name;
@@ -37,6 +39,8 @@ struct rows {
     struct selection keys;
     uint64_t at;                /* as in struct client_scan */
     struct backup_rows *backup; /* if not NULL, the rows come from it, and rows_release closes it */
+    struct row *const *list;    /* if not NULL, the rows are these, which are in order */
+    size_t list_count;
     bool keys_only;
 
     uint64_t version; /* of the last page */

@@ -20,6 +20,7 @@ import tools
 from rows import Inputs, Row, groups
 from stores import Stores
 from temporary import TEMPORARY_GROUPS
+from sync_rows import sync_groups
 
 
 def measure(row: Row, stores: Stores, rounds: int) -> dict[str, float]:
@@ -55,7 +56,7 @@ def main() -> None:
         inputs = Inputs(random.Random(seed), Path(folder))
         keys = int(os.environ.get("KEYS") or 200_000)
         further = [group for module in (latency, indexes, tools, cold) for group in module.groups(inputs, keys)]
-        for group in TEMPORARY_GROUPS + groups(inputs, keys) + further:
+        for group in TEMPORARY_GROUPS + groups(inputs, keys) + sync_groups(inputs) + further:
             with Stores(Path(folder), group.members, group.tls) as stores:
                 for row in group.rows(stores):
                     if wanted.search(row.name):
