@@ -4,7 +4,7 @@
 
 #include "lib/base/hash.h"
 
-static const char *const formats[] = {
+static const char *const formats[ITEM_OF_NOTHING + 1] = {
     [ITEM_OF_DUMP] = "dump", [ITEM_OF_ETCD] = "etcd", [ITEM_OF_CONSUL] = "consul"};
 
 void item_decoder_init(struct item_decoder *d, const char *command, int format)

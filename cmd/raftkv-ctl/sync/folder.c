@@ -93,7 +93,7 @@ static int read_entry(struct walk *w, int dir, const struct dirent *e, unsigned 
                       struct err *err)
 {
     char shown[SHOWN_KEY_BYTES];
-    struct stat st = {.st_mode = DTTOIF(e->d_type)};
+    struct stat st = {.st_mode = DTTOIF((mode_t)e->d_type)};
     if (w->skipped && strcmp(e->d_name, FOLDER_UNFINISHED) == 0)
         return err_set(err, ERR_USAGE,
                        "it has the file %s, so a dump has not written all keys; repeat that dump",

@@ -41,7 +41,8 @@ struct key_entry *key_set_add(struct key_set *s, struct slice name, struct slice
     if (check_limits(s, name, value, bytes, err) != 0)
         return nullptr;
     struct key_entry *e = mem_alloc(bytes);
-    *e = (struct key_entry){.row = {{e->bytes, key_len}, {e->bytes + key_len, value.len}}};
+    *e = (struct key_entry){
+        .row = {.key = {e->bytes, key_len}, .value = {e->bytes + key_len, value.len}}};
     copy(copy(copy(e->bytes, s->prefix), name), value);
     if ((s->count & (s->count - 1)) == 0)
         s->rows = mem_realloc(s->rows, (2 * s->count + 1) * sizeof(struct row *));
