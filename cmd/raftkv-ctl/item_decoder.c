@@ -4,7 +4,7 @@
 
 #include "lib/base/hash.h"
 
-static const char *const formats[ITEM_OF_NOTHING + 1] = {
+static const char *const formats[] = {
     [ITEM_OF_DUMP] = "dump", [ITEM_OF_ETCD] = "etcd", [ITEM_OF_CONSUL] = "consul"};
 
 void item_decoder_init(struct item_decoder *d, const char *command, int format)
@@ -45,7 +45,7 @@ static int decode_item(struct item_decoder *d, struct item_fields *fields, enum 
     if (code != 0 || origin == d->origin ||
         (!is_certain && origin == ITEM_OF_CONSUL && item->value.len == 0))
         return code;
-    if (d->origin != ITEM_OF_NOTHING) {
+    if (d->origin < ITEM_OF_NOTHING && origin < ITEM_OF_NOTHING) {
         reply_item_release(item);
         return err_set(err, ERR_USAGE,
                        "it has the format %s, and the items before it %s; give --format",
