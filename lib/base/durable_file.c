@@ -103,3 +103,8 @@ bool durable_mkdir_all(const char *path)
         return false;
     return durable_mkdir(path, 0700) || (errno == EEXIST && durable_sync_name(path));
 }
+
+bool durable_sync_file_system(int fd)
+{
+    return syncfs(fd) == 0;
+}

@@ -38,5 +38,7 @@ bool durable_rename(int dir, const char *from, const char *to, bool replace);
 bool durable_sync_name(const char *path);
 /* Syncs a directory that the caller may list. */
 bool durable_sync_directory(const char *path);
+/* Syncs the whole file system of an open file, which is cheaper than a sync of each of many new files. */
+bool durable_sync_file_system(int fd);
 
 #endif

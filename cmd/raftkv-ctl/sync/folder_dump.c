@@ -200,7 +200,7 @@ static int write_files(struct folder_dump *d, struct err *err)
     const int code = visit_files(d, true, err);
     if (code != 0 || faccessat(d->root, FOLDER_UNFINISHED, F_OK, AT_SYMLINK_NOFOLLOW) != 0)
         return code;
-    if (syncfs(d->root) != 0 || unlinkat(d->root, FOLDER_UNFINISHED, 0) != 0)
+    if (!durable_sync_file_system(d->root) || unlinkat(d->root, FOLDER_UNFINISHED, 0) != 0)
         return err_errno(err, ERR_IO, errno, "cannot write to %s", d->path);
     return 0;
 }
