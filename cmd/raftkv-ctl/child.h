@@ -1,4 +1,4 @@
-/* Starts the CMD of the lock and watch commands, and supervises that of a lock. */
+/* Starts the CMD of a command, and supervises that of lock and put. */
 #ifndef RAFTKV_CMD_CTL_CHILD_H
 #define RAFTKV_CMD_CTL_CHILD_H
 
@@ -34,6 +34,10 @@ struct job {
     sigset_t signals, signals_before;
 };
 
+/* Blocks the signals that interrupt the work before a job, so that this can be undone first. */
+void job_block_interrupts(sigset_t *interrupts);
+/* Whether one of that set is pending. */
+bool job_is_interrupted(void *interrupts);
 /* Call it before any thread is created. Times are those of clock_now_us. */
 int job_start(struct job *j, const char *const *argv, uint64_t kill_us, struct err *err);
 /* These send SIGTERM to all processes, or to those that a signal to CMD's group has not reached. */
@@ -47,5 +51,7 @@ void job_wake(void);
 bool job_has_processes(const struct job *j);
 /* Dismisses the guard and takes the terminal back. Returns true if CMD had the terminal. */
 bool job_end(struct job *j);
+/* Ctrl-C has reached only CMD's group, but a script that runs this command must be interrupted too. */
+void job_pass_interrupt_back(const struct job *j);
 
 #endif

@@ -97,6 +97,8 @@ int ctl_fence_add(struct ctl *c, struct slice key, uint64_t version, struct err 
 /* Reads a whole file, or standard input for "-", into `out`. Set the maximum of `out` to one
  * byte more than the largest allowed input: input that fills it fails with ERR_TOO_LARGE. */
 int ctl_read_file(const char *path, struct buf *out, struct err *err);
+/* The same for an open file. `name` is for messages. */
+int ctl_read_fd(int fd, const char *name, struct buf *out, struct err *err);
 
 /* Returns the directory for temporary files, which may be large. */
 const char *ctl_temp_dir(void);

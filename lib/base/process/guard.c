@@ -197,10 +197,3 @@ void guard_dismiss(struct guard *g)
     close(g->deadlines);
     close(g->reports);
 }
-
-void guard_finish(struct guard *g)
-{
-    close(g->deadlines);
-    waitpid(g->pid, nullptr, 0);
-    close(g->reports);
-}
