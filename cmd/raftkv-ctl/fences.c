@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "cmd/raftkv-ctl/ctl.h"
-#include "lib/base/mem.h"
+#include "lib/client/fence_list.h"
 #include "lib/kv/txn/txn.h"
 #include "lib/net/http/http_server.h"
 
@@ -39,58 +39,29 @@ int ctl_fence_add(struct ctl *c, struct slice key, uint64_t version, struct err 
     return code;
 }
 
-typedef int fence_action(struct ctl *c, struct slice key, uint64_t version, struct err *err);
-
-static int take_item(struct ctl *c, const char *item, const char *source, fence_action *act,
-                     struct err *err)
+static int add(void *ctl, struct slice key, uint64_t version, struct err *err)
 {
-    const char *equals = strrchr(item, '=');
-    uint64_t version;
-    struct buf key;
-    int code;
-    buf_init(&key, LIMIT_KEY_BYTES);
-    if (!equals || opt_parse_uint(equals + 1, &version) != 0 || version > API_NUMBER_MAX ||
-        target_decode(slice_of(item, (size_t)(equals - item)), false, &key, nullptr) != 0 ||
-        key.len == 0)
-        code =
-            err_set(err, ERR_USAGE,
-                    "%s: '%.64s' is not KEY=VERSION; in the key, write %%2C for a comma and %%25 "
-                    "for a percent sign",
-                    source, item);
-    else
-        code = act(c, slice_of(key.data, key.len), version, err);
-    buf_release(&key);
-    return code;
-}
-
-static int take_list(struct ctl *c, const char *list, const char *source, fence_action *act,
-                     struct err *err)
-{
-    char *copy = mem_strdup(list), *rest = copy;
-    int code = 0;
-    for (const char *item; code == 0 && (item = strsep(&rest, ",")) != nullptr;)
-        code = take_item(c, item, source, act, err);
-    mem_free(copy);
-    return code;
+    return ctl_fence_add(ctl, key, version, err);
 }
 
 static int take_variable(struct ctl *c, fence_action *act, struct err *err)
 {
     const char *variable = getenv("RAFTKV_IF");
-    return variable && *variable ? take_list(c, variable, "RAFTKV_IF", act, err) : 0;
+    return variable && *variable ? fence_list_each(variable, "RAFTKV_IF", act, c, err) : 0;
 }
 
 /* The option adds to the variable, so that a command cannot leave its lock's fence by mistake. */
 int ctl_fences_start(struct ctl *c, const struct opt_each *option, struct err *err)
 {
-    int code = take_variable(c, ctl_fence_add, err);
+    int code = take_variable(c, add, err);
     for (size_t i = 0; code == 0 && i < option->count; i++)
-        code = take_list(c, option->values[i], "--if", ctl_fence_add, err);
+        code = fence_list_each(option->values[i], "--if", add, c, err);
     return code;
 }
 
-static int verify(struct ctl *c, struct slice key, uint64_t version, struct err *err)
+static int verify(void *ctl, struct slice key, uint64_t version, struct err *err)
 {
+    struct ctl *c = ctl;
     char shown[SHOWN_KEY_BYTES];
     const int code = client_get(c->client, key, true, &c->reply, err);
     if (code != 0 && code != ERR_NOT_FOUND)

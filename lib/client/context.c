@@ -87,18 +87,23 @@ bool context_cut_suffix(char *name)
     return has;
 }
 
-const char *context_current(void)
+static const char *current_name(char name[PATH_MAX])
 {
-    static char name[PATH_MAX];
     char path[PATH_MAX];
     ssize_t len = context_path(CONTEXT_CURRENT, "", path, nullptr) == 0
-                      ? readlink(path, name, sizeof(name) - 1)
+                      ? readlink(path, name, PATH_MAX - 1)
                       : -1;
     if (len <= 0)
         return CONTEXT_NONE;
     name[len] = '\0';
     context_cut_suffix(name);
     return name;
+}
+
+const char *context_current(void)
+{
+    static char name[PATH_MAX];
+    return current_name(name);
 }
 
 int context_set(void *context, const char *name, const char *text, struct err *err)
@@ -135,7 +140,7 @@ static const struct {
 } secrets[] = {{"RAFTKV_TOKEN", IDENTITY}, {"RAFTKV_PASSWORD", PASSWORD}};
 
 /* A file from Windows leaves a CR after each value. */
-static const char *variable_value(const char *name, char out[CONTEXT_VALUE_BYTES])
+const char *context_variable(const char *name, char out[CONTEXT_VALUE_BYTES])
 {
     const char *text = getenv(name);
     snprintf(out, CONTEXT_VALUE_BYTES, "%.*s", text ? (int)strcspn(text, "\r") : 0,
@@ -143,15 +148,20 @@ static const char *variable_value(const char *name, char out[CONTEXT_VALUE_BYTES
     return *out ? out : nullptr;
 }
 
-static unsigned groups_given(bool with_environment)
+static unsigned groups_of_options(void)
 {
     unsigned given = 0;
-    for (const struct context_field *f = context_fields + 1; f < context_fields + CONTEXT_FIELDS;
-         f++)
-        if (program_option_given(f->name) ||
-            (with_environment && context_variable_is_set(f->variable)))
-            given |= f->gives;
-    for (size_t i = 0; with_environment && i < sizeof(secrets) / sizeof(secrets[0]); i++)
+    for (size_t i = 1; i < CONTEXT_FIELDS; i++)
+        given |= program_option_given(context_fields[i].name) ? context_fields[i].gives : 0;
+    return given;
+}
+
+static unsigned groups_of_environment(void)
+{
+    unsigned given = 0;
+    for (size_t i = 1; i < CONTEXT_FIELDS; i++)
+        given |= context_variable_is_set(context_fields[i].variable) ? context_fields[i].gives : 0;
+    for (size_t i = 0; i < sizeof(secrets) / sizeof(secrets[0]); i++)
         given |= context_variable_is_set(secrets[i].variable) ? secrets[i].group : 0;
     return given;
 }
@@ -170,24 +180,20 @@ static void drop_environment(unsigned groups)
             unsetenv(secrets[i].variable);
 }
 
-static void supply(const struct context *x, bool overrides_environment)
+static void supply(struct context_choice *c, unsigned given)
 {
-    const unsigned given = groups_given(!overrides_environment);
-    unsigned supplied = 0;
     for (size_t i = 1; i < CONTEXT_FIELDS; i++)
-        if (x->values[i][0] && !(given & context_fields[i].yields_to))
-            supplied |= context_fields[i].gives;
+        if (c->context.values[i][0] && !(given & context_fields[i].yields_to))
+            c->supplied |= context_fields[i].gives;
+    c->dropped |= c->supplied;
     /* The password of the environment is that of its user. */
-    drop_environment(
-        supplied |
-        ((supplied & IDENTITY) && context_variable_is_set("RAFTKV_USER") ? PASSWORD : 0));
-    for (size_t i = 1; i < CONTEXT_FIELDS; i++)
-        if (x->values[i][0] && (supplied & context_fields[i].gives))
-            ASSERT(setenv(context_fields[i].variable, x->values[i], 1) == 0);
+    if ((c->supplied & IDENTITY) && context_variable_is_set("RAFTKV_USER"))
+        c->dropped |= PASSWORD;
 }
 
 /* The context has other endpoints than RAFTKV_ENDPOINTS. The other variables then belong to that other cluster. */
-static int leave_other_cluster(const char *chosen, bool was_typed, struct err *err)
+static int leave_other_cluster(struct context_choice *c, const char *chosen, bool was_typed,
+                               struct err *err)
 {
     if (context_variable_is_set("RAFTKV_LOCK_LEASE") || context_variable_is_set("RAFTKV_EVENT_OP"))
         return err_set(
@@ -200,37 +206,74 @@ static int leave_other_cluster(const char *chosen, bool was_typed, struct err *e
                        "RAFTKV_CONTEXT names %s, but RAFTKV_ENDPOINTS has other endpoints; unset "
                        "one of them, or give --context",
                        chosen);
-    drop_environment(ALL_GROUPS);
+    c->dropped = ALL_GROUPS;
     return 0;
 }
 
 /* A context's credentials go to other endpoints only if one command line names both. */
-int context_apply(const char **endpoints, const char **name, struct err *err)
+int context_choose(const struct context_request *r, struct context_choice *c, struct err *err)
 {
-    static struct context x;
-    static char of_endpoints[CONTEXT_VALUE_BYTES], of_context[CONTEXT_VALUE_BYTES];
-    const bool was_typed = program_option_given("context"),
-               has_endpoints = program_option_given("endpoints");
-    *endpoints = *endpoints ? *endpoints : variable_value("RAFTKV_ENDPOINTS", of_endpoints);
-    const char *chosen =
-        context_option ? context_option : variable_value("RAFTKV_CONTEXT", of_context);
-    chosen = chosen ? chosen : *endpoints ? CONTEXT_NONE : context_current();
-    if (name)
-        *name = nullptr;
+    const char *const named = context_variable("RAFTKV_CONTEXT", c->of_context);
+    c->name = nullptr;
+    c->supplied = c->dropped = 0;
+    c->endpoints =
+        r->endpoints ? r->endpoints : context_variable("RAFTKV_ENDPOINTS", c->of_endpoints);
+    const char *chosen = r->context ? r->context : named;
+    chosen = chosen ? chosen : c->endpoints ? CONTEXT_NONE : current_name(c->of_context);
     if (strcmp(chosen, CONTEXT_NONE) == 0)
         return 0;
-    int code = context_load(chosen, &x, err);
-    const bool differs = code == 0 && *endpoints && strcmp(*endpoints, x.values[0]) != 0;
-    if (differs && !has_endpoints)
-        code = leave_other_cluster(chosen, was_typed, err);
-    if (was_typed && variable_value("RAFTKV_CONTEXT", of_context) &&
-        strcmp(of_context, chosen) != 0 && strcmp(of_context, CONTEXT_NONE) != 0)
-        drop_environment(ALL_GROUPS);
-    if (code != 0 || (differs && has_endpoints && !was_typed))
+    int code = context_load(chosen, &c->context, err);
+    const bool differs =
+        code == 0 && c->endpoints && strcmp(c->endpoints, c->context.values[0]) != 0;
+    if (differs && !r->typed_endpoints)
+        code = leave_other_cluster(c, chosen, r->typed_context, err);
+    if (r->typed_context && named && strcmp(named, chosen) != 0 && strcmp(named, CONTEXT_NONE) != 0)
+        c->dropped = ALL_GROUPS;
+    if (code != 0 || (differs && r->typed_endpoints && !r->typed_context))
         return code;
-    *endpoints = has_endpoints ? *endpoints : x.values[0];
-    if (name && !(differs && has_endpoints))
-        *name = chosen;
-    supply(&x, was_typed);
+    c->endpoints = r->typed_endpoints ? r->endpoints : c->context.values[0];
+    c->name = differs && r->typed_endpoints ? nullptr : chosen;
+    supply(c, r->groups | (r->typed_context ? 0 : groups_of_environment()));
     return 0;
+}
+
+static const char *supplied_value(const struct context_choice *c, size_t field)
+{
+    const char *value = c->context.values[field];
+    return (c->supplied & context_fields[field].gives) && value[0] ? value : nullptr;
+}
+
+const char *context_setting(const struct context_choice *c, const char *variable,
+                            char out[CONTEXT_VALUE_BYTES])
+{
+    unsigned group = 0;
+    for (size_t i = 1; i < CONTEXT_FIELDS; i++) {
+        if (strcmp(variable, context_fields[i].variable) != 0)
+            continue;
+        if (supplied_value(c, i))
+            return supplied_value(c, i);
+        group = context_fields[i].gives;
+    }
+    for (size_t i = 0; i < sizeof(secrets) / sizeof(secrets[0]); i++)
+        group |= strcmp(variable, secrets[i].variable) == 0 ? secrets[i].group : 0;
+    return c->dropped & group ? nullptr : context_variable(variable, out);
+}
+
+int context_apply(const char **endpoints, const char **name, struct err *err)
+{
+    static struct context_choice c;
+    const struct context_request request = {.endpoints = *endpoints,
+                                            .context = context_option,
+                                            .typed_endpoints = program_option_given("endpoints"),
+                                            .typed_context = program_option_given("context"),
+                                            .groups = groups_of_options()};
+    const int code = context_choose(&request, &c, err);
+    *endpoints = c.endpoints;
+    if (name)
+        *name = c.name;
+    drop_environment(c.dropped);
+    for (size_t i = 1; i < CONTEXT_FIELDS; i++)
+        if (supplied_value(&c, i))
+            ASSERT(setenv(context_fields[i].variable, supplied_value(&c, i), 1) == 0);
+    return code;
 }

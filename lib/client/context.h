@@ -58,4 +58,28 @@ const char *context_current(void);   /* or CONTEXT_NONE */
 int context_set(void *context, const char *name, const char *text, struct err *err);
 int context_load(const char *name, struct context *x, struct err *err);
 
+/* ---- the choice of context_apply without its effects, for libraftkv ---- */
+
+struct context_request {
+    const char *endpoints, *context;     /* the two options, or NULL */
+    bool typed_endpoints, typed_context; /* they are on the command line, and not from variables */
+    unsigned groups;                     /* of the settings that other options give */
+};
+
+struct context_choice {
+    const char *endpoints, *name; /* as for context_apply */
+    unsigned supplied;            /* the groups of settings that come from the context */
+    unsigned dropped;             /* the groups whose variables do not apply */
+    struct context context;
+    char of_endpoints[CONTEXT_VALUE_BYTES], of_context[CONTEXT_VALUE_BYTES];
+};
+
+int context_choose(const struct context_request *request, struct context_choice *choice,
+                   struct err *err);
+/* Returns the text of a variable, or NULL if it is empty or not set. */
+const char *context_variable(const char *name, char out[CONTEXT_VALUE_BYTES]);
+/* The same for the text that the variable would have after context_apply. */
+const char *context_setting(const struct context_choice *choice, const char *variable,
+                            char out[CONTEXT_VALUE_BYTES]);
+
 #endif

@@ -38,7 +38,7 @@ static const char *merge_variables(void)
     return explicit;
 }
 
-static bool all_plain(const char *endpoints)
+bool tls_options_all_plain(const char *endpoints)
 {
     for (const char *at = endpoints; at; at = strchr(at, ',')) {
         at += strspn(at, ", ");
@@ -53,7 +53,7 @@ int tls_options_start(const char *endpoints, struct err *err)
     static struct tls *tls; /* lasts as long as the process */
     const struct tls_files *files = &tls_options_files;
     const char *explicit = merge_variables();
-    if (explicit && all_plain(endpoints))
+    if (explicit && tls_options_all_plain(endpoints))
         return err_set(err, ERR_USAGE,
                        "--%s has no effect, because all endpoints begin with " URL_PREFIX
                        "; use " URL_PREFIX_TLS,

@@ -34,4 +34,7 @@ int tls_options_start(const char *endpoints, struct err *err);
  * option was given. `because` completes the message. */
 int tls_options_refuse(const char *because, struct err *err);
 
+/* Whether each of the comma-separated endpoints begins with http://, so that no TLS file applies. */
+bool tls_options_all_plain(const char *endpoints);
+
 #endif

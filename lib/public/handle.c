@@ -31,9 +31,12 @@ static void shared_tls_release(struct shared_tls *shared)
 
 /* ---- the client ---- */
 
-static bool is_interrupted(void *kv)
+static bool is_interrupted(void *handle)
 {
-    return *((raftkv *)kv)->interrupt;
+    raftkv *kv = handle;
+    if (!*kv->interrupt && stop_check_run())
+        *kv->interrupt = kv->stopped_by_check = true;
+    return *kv->interrupt;
 }
 
 static int client_of(raftkv *kv, const struct settings *s, struct client **out)
@@ -111,6 +114,7 @@ int handle_connect(raftkv *kv)
 int handle_connect_to_write(raftkv *kv, const raftkv_options *options)
 {
     int code = handle_connect(kv);
+    code = code ? code : configure_add_fences(kv);
     code = code ? code : options_add_fences(options, kv->client, &kv->err);
     kv->writing = code == 0;
     return code;
@@ -140,6 +144,8 @@ int handle_end(raftkv *kv, int code)
         status = RAFTKV_INTERRUPTED;
         kv->err.text[0] = '\0';
     }
+    if (kv->stopped_by_check) /* unlike raftkv_interrupt, it does not apply to the next call */
+        *kv->interrupt = kv->stopped_by_check = false;
     if (status == RAFTKV_OK)
         kv->err.text[0] = '\0';
     else if (!kv->err.text[0])
@@ -224,6 +230,14 @@ static int adopt(raftkv *kv, struct settings *wanted)
     }
     secret_wipe(&wanted->credentials, sizeof(wanted->credentials));
     return code;
+}
+
+void handle_take_settings(raftkv *kv, raftkv *from)
+{
+    disconnect(kv);
+    shared_tls_release(kv->settings.tls);
+    kv->settings = from->settings;
+    from->settings.tls = nullptr;
 }
 
 static int set_endpoints(raftkv *kv, const char *endpoints)

@@ -25,7 +25,8 @@ struct settings {
     bool timeout_given;      /* by raftkv_set_timeout */
     const char *consistency; /* a static string, or NULL */
     struct credentials credentials;
-    struct shared_tls *tls; /* NULL without raftkv_set_tls */
+    struct shared_tls *tls;       /* NULL without raftkv_set_tls */
+    char fences[LIMIT_KEY_BYTES]; /* of every write, in the form of RAFTKV_IF */
 };
 
 struct raftkv {
@@ -37,6 +38,7 @@ struct raftkv {
     bool writing; /* the present call may have sent a write */
     atomic_bool interrupted;
     atomic_bool *interrupt; /* the flag that ends calls, which is usually the one above */
+    bool stopped_by_check;  /* the thread's check has set that flag */
 };
 
 /* The body of a public function that may use the handle's client. */
@@ -60,6 +62,18 @@ int handle_connect_to_write(raftkv *kv, const raftkv_options *options);
 void handle_follow(raftkv *kv, const struct client *c);
 /* Whether the handle uses TLS, and OpenSSL has ended. Its connections must then be left alone. */
 bool handle_is_stranded(const raftkv *kv);
+/* Replaces all settings with those of `from`, which can then only be freed. */
+void handle_take_settings(raftkv *kv, raftkv *from);
+
+/* ---- configure.c ---- */
+
+/* Gives the handle's client the fences that raftkv_configure has found. */
+int configure_add_fences(raftkv *kv);
+
+/* ---- stop_check.c ---- */
+
+/* Runs the check of the calling thread if it is due, and returns whether it wants the call to end. */
+bool stop_check_run(void);
 
 /* ---- exit.c ---- */
 

@@ -7,7 +7,7 @@
  *
  * An object may be used by one thread at a time, except where a comment says otherwise. Different
  * objects are independent, but an iterator uses its handle. A child process must neither use nor
- * free the objects of its parent.
+ * free the objects of its parent, but may copy a handle that no thread was using.
  */
 #ifndef RAFTKV_H
 #define RAFTKV_H
@@ -92,8 +92,16 @@ const char *raftkv_message(const raftkv *kv);
 /* Makes the call that is waiting for the cluster, or else the next one, end with RAFTKV_INTERRUPTED,
  * or with RAFTKV_UNKNOWN_OUTCOME if it has sent a write. Any thread or signal handler may call it. */
 void raftkv_interrupt(raftkv *kv);
+/* Sets a function that the calling thread runs about every 50 ms while any of its calls waits for
+ * the cluster, or NULL for none, and returns the former one. A result other than 0 ends that call as
+ * raftkv_interrupt does. The function may use any object other than those of that call. */
+typedef int (*raftkv_stop_check)(void);
+raftkv_stop_check raftkv_set_stop_check(raftkv_stop_check check);
 
 /* The setters contact no node, and change nothing if they fail. */
+/* Replaces all settings with those that raftkv-ctl would take from its variables and contexts. The
+ * two arguments stand for its options --endpoints and --context, and each may be NULL. */
+int raftkv_configure(raftkv *kv, const char *endpoints, const char *context);
 int raftkv_set_endpoints(raftkv *kv, const char *endpoints); /* "HOST:PORT,HOST:PORT" or URLs */
 int raftkv_set_timeout(raftkv *kv, uint32_t timeout_ms);     /* of a call with its retries */
 /* Requires TLS, reads these PEM files now, and follows their changes. A NULL `ca_file` selects the

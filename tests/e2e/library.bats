@@ -85,7 +85,7 @@ suite() {
     grep -x SSL_connect imports
     run grep -xE '(__)?(v?[fd]?printf|f?puts|f?putc|putchar|f?write|writev|perror|v?syslog|v?(err|warn)x?)(_chk)?|std(out|err)' imports
     assert_output ''
-    run grep -xE '_?exit|_Exit|quick_exit|abort|__assert_fail|raise|kill|signal|sigaction|(secure_)?getenv|setenv|setlocale' imports
+    run grep -xE '_?exit|_Exit|quick_exit|abort|__assert_fail|raise|kill|signal|sigaction|(un)?setenv|putenv|setlocale' imports
     assert_output ''
     run grep -E 'json_set_alloc_funcs|CRYPTO_set_mem|curl_global_(init_mem|cleanup)' imports
     assert_output ''
