@@ -290,6 +290,7 @@ bench-matrix:
 include tests/suite.mk
 include tests/tiers.mk
 include lib/public/library.mk
+include lib/public/python/python.mk
 include tests/lint/lint.mk
 -include tests/fuzz/fuzz.mk
 include tests/museum/museum.mk
@@ -305,7 +306,7 @@ clean:
 	rm -rf $(BUILD)
 
 help:
-	@echo 'make [all]        programs into $(BUILD)/bin, libraftkv into $(BUILD)/lib, man pages into $(BUILD)/man'
+	@echo 'make [all]        programs into $(BUILD)/bin, libraftkv into $(BUILD)/lib, its Python package into $(BUILD)/python, man pages into $(BUILD)/man'
 	@echo 'make deps GOAL    install with apt-get what that goal needs, and make it; alone: what make test needs'
 	@echo 'make demo         the tour on three nodes'
 	@echo 'make test         the first tier: unit tests, simulations, real nodes; SUBJECT="shard lease" for some'
@@ -327,7 +328,7 @@ help:
 	@echo 'make lint         layers, tiers and tables, and the linters on changed files; writes tests/lint/passed; needs Debian 12'
 	@echo 'make lint-all     the same on every file, whatever that record says'
 	@echo 'make asan|ubsan|tsan|cov   all tests with that instrumentation; totals in $(BUILD)/reports'
-	@echo 'make install      PREFIX=$(PREFIX) LIBDIR=$(LIBDIR) DESTDIR=$(DESTDIR); make uninstall takes it back'
+	@echo 'make install      PREFIX=$(PREFIX) LIBDIR=$(LIBDIR) PYTHONDIR=$(PYTHONDIR) DESTDIR=$(DESTDIR); make uninstall takes it back'
 	@echo 'make format       clang-format -i on every source'
 	@echo 'make clean        remove $(BUILD)'
 	@echo 'Variables: BUILD CC CPPFLAGS CFLAGS LDFLAGS JAVASCRIPT_DIR JOBS V=1 WERROR=1 SANITIZE=address,undefined|thread|…'

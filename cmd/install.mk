@@ -43,10 +43,11 @@ place_unit = $(Q)umask 022 && sed 's|@BINDIR@|$(PREFIX)/bin|; s|@DESCRIPTION@|$(
 	$(2) >'$(DESTDIR)$(UNITDIR)/$(1).service'
 
 .PHONY: install-files install-library
-install: all install-files install-library
+install: all install-files install-library install-python
 	$(Q)install -D -t '$(to)/bin' $(binaries)
 	@echo 'Installed below $(to). To run it as a service: man raftkv-service raftkv-production'
 	@echo 'If programs do not find $(soname), run ldconfig, or add $(LIBDIR) to LD_LIBRARY_PATH.'
+	@echo 'If Python does not find the package raftkv, add $(PYTHONDIR) to PYTHONPATH.'
 
 install-library: $(library)
 	$(Q)install -D -m 644 -t '$(libdir)' $(library)
@@ -71,7 +72,7 @@ install-files: $(man_pages)
 	$(call place_unit,raftkv@,$(node_unit),RaftKV member %i,--node-id %i --config /etc/raftkv/%i.json)
 	$(call place_unit,raftkv-archive,cmd/raftkv-ctl/archive/raftkv-archive.service.in)
 
-uninstall:
+uninstall: uninstall-python
 	$(call placed_files,unplace)
 	$(Q)rm -f $(foreach alias,$(man_aliases),'$(call alias_place,$(alias))')
 	$(Q)rm -f $(programs:%='$(to)/bin/%') $(patsubst %,'$(DESTDIR)$(UNITDIR)/%.service',raftkv raftkv@ raftkv-archive)

@@ -24,7 +24,7 @@ for_tests=(
 )
 for_go=(golang-go golang-etcd-server-dev)
 for_lint=(
-    "${for_unit[@]}" clang-format-22 clang-tidy-22 shellcheck shfmt zsh fish mawk flake8 git patch man-db
+    "${for_unit[@]}" clang-format-22 clang-tidy-22 shellcheck shfmt zsh fish mawk flake8 mypy git patch man-db
     "${for_go[@]}"
 )
 for_fuzz=(clang-22 libclang-rt-22-dev)
@@ -46,7 +46,7 @@ for goal in "${@:-test}"; do
     fuzz) packages+=("${for_fuzz[@]}") ;;
     bench | bench-matrix) packages+=("${for_bench[@]}") ;;
     bench-peers) packages+=("${for_bench[@]}" "${for_go[@]}" iproute2 redis-tools) redis=yes ;;
-    bench-wide) packages+=("${for_bench[@]}" etcd-client python3-grpcio redis-tools e2fsprogs mount util-linux) redis=yes ;;
+    bench-wide) packages+=("${for_bench[@]}" etcd-client python3-grpcio python3-etcd3 redis-tools e2fsprogs mount util-linux) redis=yes ;;
     test-all) packages+=("${for_lint[@]}" "${for_fuzz[@]}" "${for_package[@]}" "${for_etcd_clients[@]}" "${for_buckets[@]}" "${for_bench[@]}") etcd_clients=yes script_linters=yes ;&
     *) packages+=("${for_tests[@]}") servers=yes ;;
     esac
@@ -108,6 +108,13 @@ fetch_script_linters() {
     mv "$to.new" "$to"
 }
 
+fetch_ruff() {
+    from_conda ruff ruff=0.16.9 || command -v ruff >/dev/null || {
+        echo "deps: Debian 12 has no ruff, so the linters need micromamba or ruff on PATH" >&2
+        exit 1
+    }
+}
+
 fetch_servers() {
     [ -z "$redis" ] || command -v redis-server >/dev/null || unpack redis usr/bin/redis-server redis-server redis-tools ||
         echo "deps: no Redis: bench-peers is skipped" >&2
@@ -143,3 +150,4 @@ else
 fi
 fetch_servers
 [ -z "$script_linters" ] || fetch_script_linters
+[ -z "$script_linters" ] || fetch_ruff

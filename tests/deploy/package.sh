@@ -54,12 +54,13 @@ build() {
 }
 
 mkdir -p "$ROOM"
-rm -rf "$ROOM"/{storage,run,source,image,etcd-image,raftkv[_-]*,libraftkv*}
+rm -rf "$ROOM"/{storage,run,source,image,etcd-image,raftkv[_-]*,libraftkv*,python3-raftkv*}
 echo "package: building, see $ROOM/log"
 build >"$ROOM/log"
 tests/files.sh | tar -cf - -T - | tar -xf - -C "$ROOM" --one-top-level=source
 (cd "$ROOM" && dpkg-source -b source)
-lintian --allow-root --fail-on error,warning --display-info "$ROOM"/raftkv_*.{deb,dsc} "$ROOM"/{lib,}raftkv[-0]*.deb
+lintian --allow-root --fail-on error,warning --display-info "$ROOM"/raftkv_*.{deb,dsc} "$ROOM"/{lib,}raftkv[-0]*.deb \
+    "$ROOM"/python3-raftkv_*.deb
 
 # A manifest of kubeadm runs "etcd", and scripts use etcdctl in the same container.
 # shellcheck disable=SC2016 # the inner shell expands it

@@ -48,6 +48,18 @@ stand_in() { # PROGRAM COMMAND; its calls are added to the file "calls"
     assert_equal "$(grep -c '^npm ci' calls)" 3
 }
 
+@test "deps: lint gets mypy from Debian and ruff from conda-forge, and says so if ruff cannot be had" {
+    stand_in dpkg-query false
+    tests/deps.sh lint
+    grep '^apt-get install .* mypy ' calls
+    grep '^micromamba .* ruff=' calls
+    ! command -v ruff || return 0
+    rm -r build/ruff
+    stand_in micromamba false
+    run -1 tests/deps.sh lint
+    assert_line --partial 'need micromamba or ruff on PATH'
+}
+
 @test "deps: an older Node.js gets one message" {
     stand_in node 'echo v24.1.0'
     run -1 tests/deps.sh lint

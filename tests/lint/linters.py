@@ -16,7 +16,7 @@ import tree  # noqa: E402
 # Documents, data and settings, and the languages that only the program that reads them can judge.
 NO_LINTER = """*.md *.txt *.tsv *.json *.jsonl *.gz *.xz *.png *.patch *.yaml *.yml *.tpl *.in *.css *.html *.proto
     *.mk *.ld *.map *.supp *.sysusers *.keys Makefile LICENSE */Containerfile .clang-* */.clang-tidy .editorconfig
-    .git* */.gitignore debian/* tests/compat/last-release tests/lint/passed *.config.cjs""".split()
+    *.toml */py.typed .git* */.gitignore debian/* tests/compat/last-release tests/lint/passed *.config.cjs""".split()
 SOURCED = re.compile(r"^\s*(?:source|\.|# shellcheck source=).*?([\w.-]+\.(?:sh|bash))", re.M)
 
 files = cache(tree.files)
@@ -113,6 +113,10 @@ THOROUGH = Linter("thorough", "*.c", tidy_command(old_checks()), "clang-tidy-22 
 TIDY = replace(THOROUGH, name="tidy", command=tidy_command(old_checks("clang-analyzer-*")), recorded=True)
 ANALYSIS = replace(THOROUGH, name="analysis", patterns="*.c *.h", inputs=alone, recorded=True)
 
+# Only the Python package and its tests have these two. The ruff of `make deps lint` precedes any other.
+PACKAGE, PACKAGE_SETTINGS = "lib/public/python/raftkv/*.py", "lib/public/python/pyproject.toml"
+RUFF = f'PATH="build/ruff/bin:$PATH" ruff --config {PACKAGE_SETTINGS}'
+
 LINTERS = [
     Linter("format", "*.c *.h", "clang-format-22 --dry-run -Werror --ferror-limit=1 {}", "clang-format-22 --version",
            ".clang-format", batch=50, recorded=False),
@@ -126,6 +130,11 @@ LINTERS = [
     Linter("fish", "*.fish", "fish --no-config -n {}", recorded=False),
     Linter("awk", "*.awk", "mawk -W dump -f {} >/dev/null", recorded=False),
     Linter("python", "*.py", "tests/lint/python.sh {}", "flake8 --version", "tests/lint/python.sh", batch=50),
+    Linter("ruff", f"{PACKAGE} tests/python/*.py",
+           f"{RUFF} check --no-cache {{}} && {RUFF} format --no-cache --diff {{}}",
+           f"{RUFF} --version", PACKAGE_SETTINGS, batch=sys.maxsize),
+    Linter("mypy", PACKAGE, f"/usr/bin/python3 -m mypy --config-file {PACKAGE_SETTINGS} --cache-dir /dev/null {{}}",
+           "/usr/bin/python3 -m mypy --version", PACKAGE_SETTINGS, with_siblings, os.path.dirname, sys.maxsize),
     Linter("scripts", "*.js", "tests/lint/scripts.sh {}",
            settings="tests/lint/scripts.sh tests/lint/eslint.config.cjs tests/lint/package-lock.json",
            inputs=with_siblings, argument=os.path.dirname, batch=sys.maxsize),

@@ -192,6 +192,18 @@ def requests(s: Stores) -> Iterator[Row]:
         )
 
 
+def python(s: Stores) -> Iterator[Row]:
+    def gets(name: str) -> int:
+        count, script = 10_000, Path(__file__).with_name("python_gets.py")
+        port = s[name].ports[0][0]
+        run("env", f"PYTHONPATH={BIN.parent}/python", "/usr/bin/python3", "-B", script, name, port, count)
+        return count
+
+    works: dict[str, Work] = {name: functools.partial(gets, name) for name in ("raftkv", "etcd")}
+    yield Row("Python get, beside python-etcd3", works)
+    yield Row("Python get, beside python-etcd3", works, "client")
+
+
 def renew(store: Store, leases: list[int], connections: int) -> int:
     """Renews each lease once through etcd's API, at 300 a second."""
     began = time.monotonic()
@@ -387,6 +399,7 @@ def groups(inputs: Inputs, keys: int) -> list[Group]:
         Group(given(commands), tls=True),
         Group(requests),
         Group(requests, 3),
+        Group(python),
         Group(given(coordination), 3),
         Group(watched_changes),
         Group(given(large_values)),
