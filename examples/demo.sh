@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # A tour of RaftKV: starts three nodes in a temporary directory, stores a few thousand keys, kills the
-# leader, and verifies that the data, a watch and a lock have all survived. It then damages a file of one
-# node, and watches that node repair itself.
+# leader, and verifies that the data, a watch, a lock and a list of servers have all survived. It then damages a
+# file of one node, and watches that node repair itself.
 #
 # usage: demo.sh
 #
@@ -194,6 +194,19 @@ token=$(ctl -o json get lock/job | jq .version)
 say "worker-1 runs under raftkv-ctl lock lock/job, with the fencing token $token;" \
     "raftkv-ctl watch job/ follows its work"
 
+# Service discovery, as in raftkv-apps(7). A sleep stands for each server.
+servers=()
+for server in 10.0.0.8:80 10.0.0.9:80; do
+    "$RAFTKV_BIN/raftkv-ctl" --endpoints "$leader_first" put --ttl 10s "svc/web/$server" "$server" -- sleep 600 2>>"$work/notes" &
+    servers+=($!)
+done
+"$RAFTKV_BIN/raftkv-ctl" --endpoints "$leader_first" watch svc/web/ --state -- jq -r '[.[]] | join(" ")' >"$work/servers" 2>>"$work/notes" &
+discovery=$!
+servers_are() { [ "$(tail -n 1 "$work/servers")" = "$1" ]; }
+await "the servers were not discovered" servers_are '10.0.0.8:80 10.0.0.9:80'
+say "two servers run under raftkv-ctl put --ttl 10s svc/web/ADDRESS, and raftkv-ctl watch svc/web/ --state lists them:"
+tail -n 1 "$work/servers" | show
+
 killed=$EPOCHREALTIME
 nodes kill "$leader"
 say "kill -9 of the leader, $leader"
@@ -222,6 +235,13 @@ wait $watcher || die "the watch failed"
     die "the watch reported other events: $(<"$work/events")"
 say "the watch has moved to another node, and reported each change exactly once:"
 show <"$work/events"
+
+kill "${servers[1]}"
+await "the stopped server is still listed" servers_are 10.0.0.8:80
+say "one server has stopped, and the list has only the other, whose key has survived the leader:"
+tail -n 1 "$work/servers" | show
+kill "${servers[0]}" $discovery
+wait "${servers[@]}" $discovery || true
 
 RAFTKV_SCRUB_INTERVAL=1s nodes restart "$leader"
 caught_up() {

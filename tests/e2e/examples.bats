@@ -131,6 +131,7 @@ has_line() { # FILE TEXT
     assert_line --partial 'kill -9 of the leader'
     assert_line --partial 'the lock has survived'
     assert_line --partial 'reported each change exactly once'
+    assert_line --partial 'the list has only the other'
     assert_line --regexp '\| scrub found damage .*wrong checksum'
     assert_line --partial 'has repaired itself'
     assert_line --partial 'done, and cleaned up'

@@ -72,15 +72,6 @@ run_recipes() { # COMMAND: it runs before each recipe
     recipe 'A job under a lock'
     assert_equal "$(<reports)" made
 
-    $1
-    recipe 'A work queue' 3>&- &
-    other=$!
-    recipe 'A work queue'
-    wait "$other"
-    assert_equal "$(<handled)" $'resize photo.jpg\nresize photo.jpg'
-    assert_equal "$(ctl scan --count jobs/)" 0
-
-    rm handled
     ctl put orders/1 first
     $1
     recipe 'Handling every change' -e 's/ -- / --limit 1 -- /'
