@@ -1,17 +1,26 @@
-/* The ways in which people type a moment, which include every form in which the console shows a time. */
+/*
+ * The ways in which people type a moment. They include every form in which the console shows a time, and every form of
+ * lib/base/moment.c. Both files are tested against tests/unit/base_moment.tsv.
+ */
 
 const CLOCK_SLACK_MS = 60000; // A time of day that is this far ahead is still today's, because clocks differ.
+const DAY_MS = 86400000, LAST_MS = Date.UTC(10000, 0) - 1;
 const MONTHS = ['jan', 'feb', 'mar', 'apr', 'may', 'jun', 'jul', 'aug', 'sep', 'oct', 'nov', 'dec'];
+const ZONE_LOCALES = ['en-US', 'en-GB', 'en-IE', 'en-CA', 'en-AU', 'en-IN', 'en-ZA', 'id'];
+
+/** The abbreviations that are not the initials of a zone's name.
+ * @type {Record<string, string>} */
+const ZONE_NAMES = {'Moscow Standard Time': 'MSK', 'Pakistan Standard Time': 'PKT', 'Hong Kong Standard Time': 'HKT'};
 
 /** @type {[RegExp, number][]} */
 const UNITS = [[/^ms$/, 1], [/^(s|secs?|seconds?)$/, 1000], [/^(m|mins?|minutes?)$/, 60000], [/^(h|hrs?|hours?)$/, 3600000],
-    [/^(d|days?)$/, 86400000], [/^(w|weeks?)$/, 604800000]];
+    [/^(d|days?)$/, DAY_MS], [/^(w|weeks?)$/, 604800000]];
 
 /** Returns the milliseconds of a duration such as 1h30m or 10 min, or NaN.
  * @param {string} text */
 function durationOf(text) {
     let ms = 0;
-    const rest = text.toLowerCase().replace(/(\d+(?:\.\d+)?) *([a-z]+)/g, (_, amount, unit) => {
+    const rest = text.toLowerCase().replace(/(\d+(?:\.\d*)?) *([a-z]+)/g, (_, amount, unit) => {
         ms += Number(amount) * (UNITS.find(([name]) => name.test(unit)) || [unit, NaN])[1];
         return '';
     });
@@ -22,51 +31,92 @@ function durationOf(text) {
  * @param {number[]} fields from the year to the millisecond; January is 0
  * @param {number | undefined} offsetMs of its zone, unless that is the browser's */
 function civilTime([year, month, day, hour, minute, second, ms], offsetMs) {
-    const utc = new Date(Date.UTC(year, month, day, hour, minute, second, ms));
-    if (utc.getUTCMonth() !== month || utc.getUTCDate() !== day || minute > 59 || second > 59)
+    const utc = new Date(Date.UTC(year, month, day, hour, minute));
+    if (year < 100 || utc.getUTCMonth() !== month || utc.getUTCDate() !== day || minute > 59 || second > 60)
         return NaN;
-    return offsetMs === undefined ? new Date(year, month, day, hour, minute, second, ms).getTime() : utc.getTime() - offsetMs;
+    return (offsetMs === undefined ? new Date(year, month, day, hour, minute).getTime() : utc.getTime() - offsetMs) + 1000 * second + ms;
 }
 
-/** Returns the milliseconds since 1970 of a time, or NaN. Without a day or a year, it is the latest such time that has passed.
- * @param {string} text @param {number} now */
-function timeOf(text, now) {
-    let rest = text.toLowerCase().replace(/^(mon|tue|wed|thu|fri|sat|sun) | \(.*\)$/g, '');
+/** @param {number} ms since 1970 */
+const localOffsetMs = ms => -60000 * new Date(ms).getTimezoneOffset();
+
+/** Returns the abbreviations that the browser's zone has at a time, in lower case. A browser knows each only for the countries that
+ * use it, and for other zones the initials of the full name serve.
+ * @param {number} ms since 1970 */
+function localZoneNames(ms) {
+    /** @param {string} locale @param {'short' | 'long'} timeZoneName */
+    const nameIn = (locale, timeZoneName) => new Intl.DateTimeFormat(locale, {timeZoneName}).formatToParts(ms)
+        .filter(({type}) => type === 'timeZoneName').map(({value}) => value).join();
+    const known = ZONE_LOCALES.map(locale => nameIn(locale, 'short')).filter(name => /^[a-z]+$/i.test(name)), long = nameIn('en', 'long');
+    return (known.length > 0 ? known : [ZONE_NAMES[long] || long.replace(/[^A-Z]/g, '')]).map(name => name.toLowerCase());
+}
+
+/** Returns the year, month and day that lie some days after the present ones in a zone.
+ * @param {number} now @param {number} days @param {number} offsetMs */
+function dayNear(now, days, offsetMs = localOffsetMs(now)) {
+    const date = new Date(now + offsetMs + days * DAY_MS);
+    return [date.getUTCFullYear(), date.getUTCMonth(), date.getUTCDate()];
+}
+
+/** Rewrites a time such as 3pm or 03:10:00 am.
+ * @param {string} text */
+const in24Hours = text => text.replace(/(?<=^| )(0?[1-9]|1[0-2])((?::\d\d){0,2}) ?([ap])m(?= |$)/,
+    (_, hour, rest, half) => `${hour % 12 + (half === 'p' ? 12 : 0)}${rest || ':00'}`);
+
+/** Finds the parts of a time, or returns nothing if the text has anything else.
+ * @param {string} text */
+function timeParts(text) {
+    let rest = in24Hours(text.toLowerCase()).replace(/^(mon|tue|wed|thu|fri|sat|sun),? +| \(.*\)$/g, '');
     /** @param {RegExp} pattern @returns {(string | undefined)[]} */
     const take = pattern => {
         const found = pattern.exec(rest) || [];
         rest = rest.replace(pattern, ' ');
         return found;
     };
-    const [, ...numeric] = take(/^(\d{4})-(\d\d)-(\d\d)t?/), [, name, day] = take(new RegExp(`^(${MONTHS.join('|')}) +(\\d\\d?)\\b`));
-    const [clock, hour = 0, minute = 0, second = 0, fraction = ''] = take(/\b(\d\d?):(\d\d)(?::(\d\d)(?:[.,](\d+))?)?/);
-    const [zone, sign, hours = 0, minutes = 0] = take(/(?:utc|gmt)?([+-])([01]\d)(?::?([0-5]\d))?|\b(?:z|utc|gmt)\b/);
-    const [year] = name ? take(/\b\d{4}\b/) : [];
-    if (rest.trim() || !(clock || name || numeric.length > 0))
-        return NaN;
-    const offsetMs = zone === undefined ? undefined : (sign === '-' ? -60000 : 60000) * (60 * Number(hours) + Number(minutes));
-    /** @param {number[]} date */
-    const on = date => civilTime([...date, ...[hour, minute, second, fraction.padEnd(3, '0').slice(0, 3)].map(Number)], offsetMs);
-    if (numeric.length > 0)
-        return on(numeric.map((n, i) => Number(n) - Number(i === 1)));
-    if (name && year)
-        return on([Number(year), MONTHS.indexOf(name), Number(day)]);
-    return [1, 0, -1, -2].map(step => {
-        const near = new Date(now + step * 86400000);
-        return on(name ? [new Date(now).getFullYear() + step, MONTHS.indexOf(name), Number(day)]
-            : [near.getFullYear(), near.getMonth(), near.getDate()]);
-    }).find(ms => ms <= now + CLOCK_SLACK_MS) || NaN;
+    const [, ...numeric] = take(/^(\d{4})-(\d\d)-(\d\d)/), [word] = take(/^(today|yesterday)/);
+    const [named = ''] = take(new RegExp(`^(?:(?:${MONTHS.join('|')}) +\\d\\d?|\\d\\d? (?:${MONTHS.join('|')}))\\b`));
+    const [clock, hour = 0, minute = 0, second = 0, fraction = ''] = take(/\bt?(\d\d?):(\d\d)(?::(\d\d)(?:[.,](\d+))?)?/);
+    const [zone, sign, hours = 0, minutes = 0] = take(/(?:utc|gmt)?([+-])([01]\d|2[0-3])(?::?([0-5]\d))?|\b(?:z|utc|gmt)\b/);
+    const [year] = named ? take(/\b\d{4}\b/) : [], [zoneName] = year && clock && !zone ? take(/\b[a-z]+\b/) : [];
+    if (rest.trim() || !(clock || named || numeric.length > 0))
+        return undefined;
+    const monthAndDay = named ? [MONTHS.findIndex(name => named.includes(name)), Number(named.replace(/\D/g, ''))] : [];
+    return {word, zoneName,
+        date: numeric.length > 0 ? numeric.map((n, i) => Number(n) - Number(i === 1)) : [...year ? [Number(year)] : [], ...monthAndDay],
+        clock: [hour, minute, second, fraction.padEnd(3, '0').slice(0, 3)].map(Number),
+        offsetMs: zone === undefined ? undefined : (sign === '-' ? -60000 : 60000) * (60 * Number(hours) + Number(minutes))};
+}
+
+/** Returns the milliseconds since 1970 of a time, or NaN. Without a day or a year, it is the latest such time that has passed.
+ * @param {string} text @param {number} now */
+function timeOf(text, now) {
+    const parts = timeParts(text);
+    if (!parts)
+        return /^@\d+(\.\d*)?$/.test(text) ? Math.round(1000 * Number(text.slice(1))) : NaN;
+    const {date, word, clock, offsetMs, zoneName} = parts;
+    /** @param {number[]} day */
+    const on = (day, offset = offsetMs) => civilTime([...day, ...clock], offset);
+    if (zoneName) { // An hour occurs twice when summer time ends, and only the name tells which is meant.
+        return [-DAY_MS, DAY_MS].map(step => on(date, localOffsetMs(on(date) + step)))
+            .find(ms => ms >= 0 && localZoneNames(ms).includes(zoneName)) || NaN;
+    }
+    if (date.length === 3)
+        return on(date);
+    if (word)
+        return on(dayNear(now, word === 'today' ? 0 : -1, offsetMs));
+    return [1, 0, -1, -2].map(step => on(date.length > 0 ? [new Date(now).getFullYear() + step, ...date] : dayNear(now, step, offsetMs)))
+        .find(ms => ms <= now + CLOCK_SLACK_MS) || NaN;
 }
 
 /** Returns a moment as a node's parameter `at`, and its time by the browser's clock unless it is a version.
  * @param {string} typed @param {number} now @returns {{at: string, ms?: number}} */
 function parseMoment(typed, now) {
-    const text = typed.trim(), ago = /^now$/i.test(text) ? 0 : durationOf(text.replace(/ ago$/i, '')), ms = timeOf(text, now);
+    const text = typed.trim(), ago = /^now$/i.test(text) ? 0 : durationOf(text.replace(/^-| ago$/gi, '')), ms = timeOf(text, now);
     if (/^\d+$/.test(text))
         return {at: text};
-    if (ago >= 0)
+    if (Number.isSafeInteger(ago))
         return {at: `${ago}ms`, ms: now - ago};
-    if (ms >= 0)
+    if (ms >= 0 && ms <= LAST_MS)
         return {at: new Date(ms).toISOString(), ms};
     throw new Error(`"${escaped(text, 60)}" is not a moment. Give a version, a time ago such as 1h30m, or a time such as 15:00.`);
 }
