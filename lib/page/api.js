@@ -5,7 +5,7 @@
  * @typedef {Bytes & {version: number, timestamp: number, created?: number, writes?: number, lease?: string,
  *     folder?: boolean}} Item
  * @typedef {{message: string, outcome?: string, code?: string, version?: number, oldest?: number,
- *     owner?: {cluster: string}, found?: (Bytes & {held: boolean})[]}} ApiError
+ *     limit?: number, actual?: number, index?: string, owner?: {cluster: string}, found?: (Bytes & {held: boolean})[]}} ApiError
  * @typedef {Bytes & {index: number, term: number, kind?: string, op?: string, lease?: string,
  *     keys: number, key_bytes: number}} Entry
  * @typedef {{number: number, at_us: number, term: number, decision: string, kind: string,
@@ -42,7 +42,9 @@ const API_ROOT = location.origin + location.pathname.replace(/\/?$/, '/');
 class Failure extends Error {
     /** @param {string} method @param {ApiError} error */
     constructor(method, error) {
-        const {message, outcome, code} = error;
+        const {outcome, code, limit} = error;
+        const message = limit && !error.message.includes(String(limit))
+            ? `${error.message}; the limit is ${limit.toLocaleString('en')}` : error.message;
         super(method === 'GET' ? `The read failed: ${message}.` : outcome === 'not_applied' ? `Not done: ${message}.`
             : `${code === 'timeout' ? 'Timed out' : `No result (${message})`}; it may still take effect.`);
         this.code = code;
@@ -52,6 +54,7 @@ class Failure extends Error {
 }
 
 let partnered = false; // The node's latest response has named the other cluster of a mirror.
+let latestIndex = '0'; // The version that the node's latest response has named.
 
 /** The header RaftKV-Page identifies the page behind a proxy (origin.c). */
 const pageHeaders = () => ({'RaftKV-Page': '1', ...session.token && {Authorization: `Bearer ${session.token}`}});
@@ -67,12 +70,14 @@ async function call(method, path, body, headers, timeoutMs = 8000) {
     const json = body && !(body instanceof Uint8Array);
     /** @type {ApiError} */
     let error = {message: 'the node did not answer', outcome: 'unknown'};
+    let index;
     try {
         const response = await fetch(API_ROOT + path, {method, signal: abort.signal, cache: 'no-store',
             body: body instanceof Uint8Array ? /** @type {Uint8Array<ArrayBuffer>} */ (body) : JSON.stringify(body),
             headers: {...pageHeaders(), ...headers, ...json && {'Content-Type': 'application/json'}}});
         error.message = `HTTP status ${response.status}`;
         partnered = response.headers.has('RaftKV-Partner');
+        latestIndex = index = response.headers.get('RaftKV-Index') || latestIndex;
         const answer = await response.json();
         if (response.ok || (path === 'health' && !answer.error)) // A node that cannot serve still sends its summary.
             return answer;
@@ -84,7 +89,7 @@ async function call(method, path, body, headers, timeoutMs = 8000) {
     }
     if (error.code === 'unauthenticated')
         credentialsRefused(error.message);
-    throw new Failure(method, error);
+    throw new Failure(method, {...error, index});
 }
 
 /** Returns whether a version has the same meaning for all keys. Each shard has its own. */

@@ -3,12 +3,15 @@
 const ROWS_A_PAGE = 50;
 const VALUES_LISTED_BYTES = 256 << 10; // After this much, the rest of a page is listed without values.
 const SEARCHED_KEYS = 2000000; // A search then pauses, and offers to go on.
+const EXCERPT_MARGIN = 16; // A match is shown after this many characters of its value.
+const FOLDER_TIMEOUT_MS = 65000;
 const FORMER_ROWS_MS = 200; // The rows of the former listing stay this long, so that a quick answer does not flicker.
 
 /**
- * @typedef {{key: string, item: Item}} Row
+ * @typedef {{key: string, item: Item, excerpt?: string}} Row `excerpt` shows where a search has found its text in the value
  * @typedef {{prefix: string, start: string, flat: boolean, contains: string, values: boolean}} Listing
- * @typedef {{rows: Row[], next: string, note: string}} Listed `next` is the first key of the next page, if there is one
+ * @typedef {{rows: Row[], next: string, note: string, searched?: number}} Listed `next` is the first key of the next page, if
+ *     there is one; the note of a search ends the sentence that counts its matches
  */
 
 const browser = {
@@ -16,6 +19,7 @@ const browser = {
     rows: /** @type {Row[]} */ ([]),
     next: '',
     note: '',
+    searched: /** @type {number | undefined} */ (undefined), // The number of keys among which a search has found the rows.
     failure: '',
     requests: 0, // Only the answer to the latest request is shown.
     pending: 0, // The number of requests that have not been answered.
@@ -44,30 +48,61 @@ async function fetchRows(listing, rows = [], keysOnly = '', first = {index: 0}) 
         note: rows.length > 0 ? '' : queries.length > 0 ? 'There are no keys here.' : 'Your roles allow reading no key here.'};
 }
 
+/** Returns an expression that finds a text in any letter case.
+ * @param {string} text */
+const patternOf = text => new RegExp(text.replace(/[\\^$.*+?()[\]{}|]/g, '\\$&'), 'iu');
+
+/** Returns a function that gives the row of an item if a search finds it. Bytes that are not text are searched as escapes.
+ * @param {Listing} listing @returns {(item: Item) => Row | undefined} */
+function matcherOf({contains, values}) {
+    const pattern = patternOf(textOf(contains) || escapedText(contains));
+    return item => {
+        const text = values ? item.value || escapedText(bytesOf(item, 'value')) : '', at = text.search(pattern);
+        if (at < 0)
+            return pattern.test(item.key || escapedText(bytesOf(item, 'key'))) ? rowOf(item) : undefined;
+        const head = [...text.slice(Math.max(at - 2 * EXCERPT_MARGIN - 1, 0), at)].slice(-EXCERPT_MARGIN).join('');
+        const size = contains.length + 3 * EXCERPT_MARGIN, tail = [...text.slice(at, at + 2 * size)].slice(0, size).join('');
+        const excerpt = `${at > head.length ? '…' : ''}${head}${tail}${at + tail.length < text.length ? '…' : ''}`;
+        return {...rowOf(item), excerpt: onOneLine(item.value ? escapedText(utf8(excerpt)) : excerpt)};
+    };
+}
+
 /** Reads keys until a page of them matches. A node has no search, so this takes as long as a scan.
  * @param {Listing} listing @param {() => boolean} wanted @returns {Promise<Listed>} */
-async function searchRows({prefix, start, contains, values}, wanted) {
-    const needle = (textOf(contains) || escapedText(contains)).toLowerCase(), rows = /** @type {Row[]} */ ([]);
-    /** @param {Item} item @param {'key' | 'value'} name */
-    const has = (item, name) => (item[name] || escapedText(bytesOf(item, name))).toLowerCase().includes(needle);
+async function searchRows(listing, wanted) {
+    const {prefix, start, values} = listing, match = matcherOf(listing), rows = /** @type {Row[]} */ ([]);
     const queries = readableQueries(prefix, start).map(query => values ? query : `${query}&keys_only`);
     let searched = 0;
-    const listed = (next = '', more = '') => ({rows, next, note: `${rows.length} of ${counted(searched, 'key')} match${more}.`});
+    const listed = (next = '', note = '.') => ({rows, next, note, searched});
     for await (const {items} of scanPages(queries, 'limit=10000', keyRoute())) {
         for (const item of items) {
-            const matches = has(item, 'key') || (values && has(item, 'value'));
-            if ((matches && rows.length === ROWS_A_PAGE) || searched === SEARCHED_KEYS)
-                return listed(bytesOf(item, 'key'), ', and the next page searches on');
+            const row = match(item);
+            if ((row && rows.length === ROWS_A_PAGE) || searched === SEARCHED_KEYS)
+                return listed(bytesOf(item, 'key'), ', and the next page searches on.');
             searched++;
-            if (matches)
-                rows.push(rowOf(item));
+            if (row)
+                rows.push(row);
         }
         if (!wanted())
             break;
-        Object.assign(browser, listed('', ' so far; still searching'));
+        Object.assign(browser, listed('', ' so far; still searching.'));
         showKeys();
     }
     return listed();
+}
+
+/** Shows the user's own write or delete in the list. A finished search is corrected, because it may take long to repeat.
+ * @param {string} key @param {Item | undefined} item @param {boolean} existed */
+function listOwnChange(key, item, existed) {
+    const {listing, rows, next, searched} = browser;
+    if (searched === undefined || browser.pending > 0) {
+        listKeys();
+    } else if (key.startsWith(listing.prefix) && key >= listing.start && (!next || key < next) && covers(may.read, key)) {
+        const row = item && matcherOf(listing)({...item, key: textOf(key), value: textOf(bytesOf(item, 'value'))});
+        browser.rows = [...rows.filter(other => other.key < key), ...row ? [row] : [], ...rows.filter(other => other.key > key)];
+        browser.searched = searched + Number(Boolean(item)) - Number(existed);
+        showKeys();
+    }
 }
 
 /** Returns false if the keys could not be read. */
@@ -77,7 +112,7 @@ async function listKeys() {
     browser.pending++;
     const listed = await (listing.contains ? searchRows(listing, wanted) : fetchRows(listing)).catch(error => {
         failure = error.message;
-        return {rows: [], next: ''};
+        return {rows: [], next: '', searched: undefined};
     });
     browser.pending--;
     if (wanted()) {
@@ -89,15 +124,22 @@ async function listKeys() {
 }
 
 /** @param {string} key */
-const keyLink = key => link(escaped(key, KEY_SHOWN), 'keys', {prefix: folderOf(key), key}, asRow());
+const keyLink = key => link(escaped(key), 'keys', {prefix: folderOf(key), key}, asRow());
+
+/** Marks the first place at which the search finds its text.
+ * @param {string} shown @returns {Child[]} */
+function marked(shown) {
+    const {contains} = browser.listing, found = contains && patternOf(escapedText(contains)).exec(shown);
+    return found ? [shown.slice(0, found.index), el('mark', {}, found[0]), shown.slice(found.index + found[0].length)] : [shown];
+}
 
 /** Returns a table of keys, in which `named` draws the first cell of each row.
  * @param {Row[]} rows @param {(row: Row) => Child} named */
 const drawRows = (rows, named) => rows.length > 0 && [
     el('tr', {}, el('th', {}, 'Key'), el('th', {}, 'Value'), el('th', {class: 'brief optional'}, 'Changed')),
     ...rows.map(row => el('tr', {class: row.item.folder ? 'folder' : ''}, el('td', {class: 'bytes'}, named(row)),
-        el('td', {class: 'bytes'}, row.item.lease && el('span', {class: 'tag'}, 'lease'),
-            'value' in row.item || 'value_base64' in row.item ? preview(row.item)
+        el('td', {class: row.excerpt ? 'bytes excerpt' : 'bytes'}, row.item.lease && el('span', {class: 'tag'}, 'lease'),
+            row.excerpt ? marked(row.excerpt) : 'value' in row.item || 'value_base64' in row.item ? preview(row.item)
                 : el('span', {class: 'dim'}, row.item.folder ? 'folder' : 'not loaded')),
         el('td', {class: 'brief optional dim'}, !row.item.folder && wallTime(row.item.timestamp))))];
 
@@ -110,16 +152,25 @@ function focusKey(name, preventScroll = false) {
     return rows.length > 0;
 }
 
-/** @param {string} key */
+/** Leaves out the folder, unless a search has found its text only with that.
+ * @param {string} key */
 function rowName(key) {
-    const folder = folderOf(browser.listing.prefix);
-    return escaped(key.startsWith(folder) && key.slice(folder.length) || key, KEY_SHOWN);
+    const folder = folderOf(browser.listing.prefix), name = escaped(key.startsWith(folder) && key.slice(folder.length) || key);
+    return marked(name).length < marked(escaped(key)).length ? escaped(key) : name;
+}
+
+function showSearch() {
+    const {prefix, contains, values} = browser.listing;
+    show('searched', contains && [`This searches the ${values ? 'names and values' : 'names, but not the values,'} of `,
+        ...prefix ? ['the keys that begin with ', literal(prefix)] : ['all keys'], ' for ', literal(contains), ', in any letter case.']);
 }
 
 /* The focus stays with its key when rows above it come or go. */
 function showKeys() {
     const {query} = here, focused = $('keys').querySelector(':focus'), name = focused && focused.textContent;
-    show('keys', tableNote(browser.note, browser.failure), drawRows(browser.rows, ({key, item}) => link(rowName(key), 'keys',
+    const {rows, searched, note, failure} = browser;
+    const count = searched === undefined ? '' : `${rows.length} of ${counted(searched, 'key')} match`;
+    show('keys', tableNote(count + note, failure), drawRows(rows, ({key, item}) => link(marked(rowName(key)), 'keys',
         item.folder ? {prefix: key} : {...query, key, new: ''}, asRow(!item.folder && key === query.key))));
     show('key-pages', pageLinks('start', browser.next));
     if (focused && !focusKey(name, true) && !$('keys').contains(document.activeElement))
@@ -133,7 +184,7 @@ function crumbs(path) {
     return [link('Keys', 'keys'), ...(path.match(/[^/]*\/|[^/]+/g) || []).flatMap(name => {
         prefix += name;
         return [el('span', {class: 'dim', 'aria-hidden': 'true'}, ' › '),
-            el('bdi', {}, name.endsWith('/') ? link(escaped(name, 60), 'keys', {prefix}) : escaped(name, 60))];
+            el('bdi', {}, name.endsWith('/') ? link(escaped(name), 'keys', {prefix}) : escaped(name))];
     })];
 }
 
@@ -163,26 +214,26 @@ const inCluster = () => `in the cluster at ${location.host}`;
  * @param {string} prefix */
 async function deleteFolder(prefix) {
     const queries = readableQueries(prefix, '', partsOf(prefix)), stillHere = whileHere();
-    /** @param {string} method @param {string} query */
-    const ask = (method, query) => call(method, `kv?${query}&timeout=60s`, undefined, undefined, 65000);
+    /** @param {string} query */
+    const remove = query => new KeyWrite('DELETE', `kv?${query}&timeout=60s`, undefined, undefined, FOLDER_TIMEOUT_MS).send();
     const versions = []; // Those of the count serve for a part whose delete gets no answer.
     let total = 0, deleted = 0, failure = '';
     for (const query of queries) {
-        const {count, index} = await ask('GET', `count&${query}`);
+        const {count, index} = await call('GET', `kv?count&${query}&timeout=60s`, undefined, undefined, FOLDER_TIMEOUT_MS);
         total += count;
         versions.push(index);
     }
     if (total === 0)
         return [el('span', {class: 'bad'}, 'Nothing was deleted: there are no keys below ', literal(prefix), '.')];
-    if (!stillHere() || !confirm(`Delete ${counted(total, 'key')} below ${escaped(prefix, KEY_SHOWN)} ${inCluster()}?`))
+    if (!stillHere() || !confirm(`Delete ${counted(total, 'key')} below ${escaped(prefix)} ${inCluster()}?`))
         return '';
     const began = Date.now();
     try {
         for (const [i, query] of queries.entries()) {
-            let answer = await ask('DELETE', query);
+            let answer = await remove(query);
             versions[i] = answer.version - 1;
             for (deleted += answer.deleted; answer.more; deleted += answer.deleted)
-                answer = await ask('DELETE', query);
+                answer = await remove(query);
         }
     } catch (error) {
         failure = /** @type {Error} */ (error).message;
@@ -194,13 +245,13 @@ async function deleteFolder(prefix) {
             parts: versions.length > 1 ? versions.join() : ''})];
 }
 
-actions.deleteFolder = () => report('swept', () => deleteFolder(browser.listing.prefix));
+actions.deleteFolder = () => report('swept', () => once(`delete ${browser.listing.prefix}`, () => deleteFolder(browser.listing.prefix)));
 
 /** @param {boolean} atOnce */
 function dropFormerRows(atOnce) {
     const dropped = {rows: [], note: browser.listing.contains ? 'Searching …' : 'Reading the keys …'};
     clearTimeout(browser.formerRows);
-    Object.assign(browser, {next: '', note: '', failure: ''}, atOnce && dropped);
+    Object.assign(browser, {next: '', note: '', searched: undefined, failure: ''}, atOnce && dropped);
     browser.formerRows = atOnce ? 0 : setTimeout(() => {
         Object.assign(browser, dropped);
         showKeys();
@@ -233,6 +284,7 @@ function enterKeys(returned) {
     if (!moved && !returned && editor.key && !key && !here.query.new) // A key was closed.
         focusKey(rowName(editor.key));
     showFolder();
+    showSearch();
     enterEditor(returned);
 }
 
@@ -272,6 +324,8 @@ views.keys = {
         followKeys();
         showChanges();
         showKeyRoutes();
+        pollExpiry();
+        showFacts();
         showFolder();
         if (may.read.length > 0)
             pollIndexes();

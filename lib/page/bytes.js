@@ -3,7 +3,7 @@
  * each byte. These compare and sort as the node's keys do, but must pass through `escaped` before they are shown.
  */
 
-const KEY_SHOWN = 200; // A list shows this many bytes of a key or a value.
+const VALUE_SHOWN = 200; // A list shows this many bytes of a value.
 const INVISIBLE = /[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/u; // These include the characters that change the direction of writing.
 const NEEDS_ESCAPE = new RegExp(`\\\\(?=x)|${INVISIBLE.source}`, 'gu');
 const OUTER_SPACES = /^\p{Zs}+|(?<!\p{Zs})\p{Zs}+$/gu;
@@ -77,11 +77,14 @@ const unescaped = text => utf8(text).replace(/\\x([0-9a-fA-F]{2})/g, unhex);
 
 /** Shows bytes within a sentence.
  * @param {string} bytes */
-const literal = bytes => el('bdi', {class: 'literal'}, escaped(bytes, KEY_SHOWN));
+const literal = bytes => el('bdi', {class: 'literal'}, escaped(bytes));
+
+/** @param {string} shown with escapes */
+const onOneLine = shown => shown.replace(/(\\x0D)?\\x0A( |\\x09)*/g, '↵');
 
 /** Shows the beginning of a value on one line.
  * @param {Bytes} item */
-const preview = item => escaped(bytesOf(item, 'value'), KEY_SHOWN).replace(/(\\x0D)?\\x0A( |\\x09)*/g, '↵');
+const preview = item => onOneLine(escaped(bytesOf(item, 'value'), VALUE_SHOWN));
 
 /** Returns everything up to the last slash.
  * @param {string} key */

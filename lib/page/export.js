@@ -82,4 +82,4 @@ async function exportFolder(prefix, charactersMax = EXPORT_CHARACTERS) {
         !coversAll(may.read, prefix) && ' The file has only the keys that you may read.'];
 }
 
-actions.exportFolder = () => report('swept', () => exportFolder(browser.listing.prefix));
+actions.exportFolder = () => report('swept', () => once(`export ${browser.listing.prefix}`, () => exportFolder(browser.listing.prefix)));

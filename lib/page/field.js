@@ -48,6 +48,25 @@ function trailingSpaces(stream) {
     return inText ? null : 'trailing';
 }
 
+/** The library draws a tab or a special character as a mark, and reads only the mark's attribute back. A browser puts the text
+ * of a dead key or an input method into the mark before the cursor, so this adds that text to the attribute.
+ * @param {CodeMirror.Editor} view */
+function readTextInMarks(view) {
+    const input = view.getInputField(), drawn = /** @type {WeakMap<Element, {shown: string, meant: string}>} */ (new WeakMap());
+    view.on('renderLine', (_, __, line) => line.querySelectorAll('[cm-text]').forEach(mark =>
+        drawn.set(mark, {shown: mark.textContent, meant: mark.getAttribute('cm-text') || ''})));
+    input.addEventListener('input', () => input.querySelectorAll('[cm-text]').forEach(mark => {
+        const {shown, meant} = drawn.get(mark) || {shown: '', meant: ''};
+        if (shown)
+            mark.setAttribute('cm-text', mark.textContent.replace(shown, meant));
+    }));
+}
+
+/** Returns the offset to which edits move a place in a text.
+ * @param {Edit[]} changes @param {number} at */
+const placeAfter = (changes, at) => changes.filter(({from}) => from < at).reduce((place, {from, to, bytes}) =>
+    place + (to <= at ? bytes.length - (to - from) : Math.min(bytes.length - (at - from), 0)), at);
+
 class ValueField {
     /** @param {string} id of the element that the field fills, which has a paragraph for a value that is withheld
      * @param {string} label */
@@ -68,6 +87,7 @@ class ValueField {
             ...{matchBrackets: true},
         });
         this.view.addOverlay({token: trailingSpaces});
+        readTextInMarks(this.view);
         this.view.on('change', () => { this.known = undefined; });
         const input = this.view.getInputField();
         Object.assign(input, {role: 'textbox', ariaMultiLine: 'true'});
@@ -81,6 +101,23 @@ class ValueField {
         if (this.known === undefined)
             this.known = (this.escapes ? unescaped : utf8)(this.view.getValue(this.lineEnd));
         return this.known;
+    }
+
+    /** The library's reader of composed text, which takes that from the page only after a delay. It has no public interface. */
+    get reader() {
+        return /** @type {any} */ (this.view).display.input;
+    }
+
+    /** Returns whether the page has typed text that `bytes` still lacks. */
+    get composing() {
+        return Boolean(this.reader.readDOMTimeout || (this.reader.composing && !this.reader.composing.done));
+    }
+
+    /** Takes that text at once. */
+    endComposing() {
+        this.reader.ensurePolled();
+        if (this.composing)
+            this.reader.updateFromDOM();
     }
 
     /** Returns the first escape for a printable character. The field shows none, so it was typed, perhaps in a path. */
@@ -111,12 +148,24 @@ class ValueField {
         this.highlight(language);
     }
 
+    /** Keeps the selection at its text, and the field where it is scrolled to, while a function replaces the value.
+     * @param {() => void} refill */
+    keepingPlace(refill) {
+        const {view} = this, before = view.getValue(), {left, top} = view.getScrollInfo();
+        const ends = ['anchor', 'head'].map(end => view.indexFromPos(view.getCursor(end)));
+        refill();
+        const changes = Math.max(...ends) > 0 ? editsOf(before, view.getValue()) : [];
+        const [anchor, head] = ends.map(at => view.posFromIndex(placeAfter(changes, at)));
+        view.setSelection(anchor, head, {scroll: false});
+        view.scrollTo(left, top);
+    }
+
     /** This is an edit like any other, so Ctrl+Z takes it back.
      * @param {string} bytes that the present notation can show */
     replace(bytes) {
         if (this.host.classList.contains('withheld'))
             this.draw(this.bytes, false);
-        this.view.setValue(this.textFor(bytes));
+        this.keepingPlace(() => this.view.replaceRange(this.textFor(bytes), {line: 0, ch: 0}, {line: this.view.lineCount(), ch: 0}));
     }
 
     /** @param {string} language */
@@ -140,14 +189,17 @@ function jsonFlaw(bytes) {
     }
 }
 
+/** Splits valid JSON into its tokens. An empty object or array is one token.
+ * @param {string} bytes @returns {string[]} */
+const jsonTokens = bytes => bytes.match(/"[^"\\]*(?:\\.[^"\\]*)*"|[[{]\s*[\]}]|[\w.+-]+|\S/g) || [];
+
 /** Indents valid JSON. It changes only white space, whereas JSON.stringify would round numbers and reorder fields.
  * @param {string} bytes @param {string} lineEnd */
 function formattedJson(bytes, lineEnd) {
-    const tokens = bytes.match(/"[^"\\]*(?:\\.[^"\\]*)*"|[[{]\s*[\]}]|[\w.+-]+|\S/g) || [];
     let depth = 0;
     /** @param {number} step */
     const newLine = step => lineEnd + '  '.repeat(depth += step);
-    return tokens.map(token => token === '{' || token === '[' ? token + newLine(1)
+    return jsonTokens(bytes).map(token => token === '{' || token === '[' ? token + newLine(1)
         : token === '}' || token === ']' ? newLine(-1) + token
             : token === ',' ? token + newLine(0) : token === ':' ? ': '
                 : token.startsWith('"') ? token : token.replace(/\s/g, '')).join('') + (bytes.endsWith('\n') ? lineEnd : '');

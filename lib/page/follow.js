@@ -107,7 +107,7 @@ const changeVerb = ({op, expired}) => expired ? 'expired' : op === 'put' ? 'writ
 const drawChange = change => !change
     ? el('tr', {}, el('td', {colspan: 3, class: 'dim'}, 'Some changes are left out here.'))
     : el('tr', {},
-        el('td', {class: 'bytes'}, link(escaped(bytesOf(change, 'key'), KEY_SHOWN), 'history', {key: bytesOf(change, 'key')})),
+        el('td', {class: 'bytes'}, link(escaped(bytesOf(change, 'key')), 'history', {key: bytesOf(change, 'key')})),
         el('td', {class: 'brief'}, changeVerb(change)), el('td', {class: 'brief dim'}, wallTime(change.timestamp)));
 
 function showChanges() {

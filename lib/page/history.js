@@ -131,7 +131,7 @@ function showVersion(state, earlier, latest) {
 function showHistory() {
     const {key, items, loaded, dropped, failure} = chronicle, states = statesOf(chronicle), {page, chosen} = historyPage(states);
     show('history-title', crumbs(folderOf(key)), el('span', {class: 'dim'}, ' › '), 'History of ',
-        link(el('bdi', {}, escaped(key.slice(folderOf(key).length) || key, 60)), 'keys', {prefix: folderOf(key), key}));
+        link(el('bdi', {}, escaped(key.slice(folderOf(key).length) || key)), 'keys', {prefix: folderOf(key), key}));
     show('versions', tableNote(!loaded ? 'Reading the history …'
         : states.length === 0 ? 'The key does not exist, and has no retained changes.'
         : dropped > 0 ? `These are the latest changes; raftkv-ctl history lists ${dropped.toLocaleString('en')} more.`

@@ -5,6 +5,7 @@
 
 const BOUND_BYTES_MAX = 1024; // No right and no shard has a longer bound.
 const VALUE_BYTES_MAX = 16 << 20; // No cluster takes more.
+const EXPIRY_POLL_MS = 2000;
 
 /**
  * @typedef {{version: number | undefined, value: string, item: Item | undefined}} Reading what is known of a key; its
@@ -14,20 +15,26 @@ const VALUE_BYTES_MAX = 16 << 20; // No cluster takes more.
 /** @type {Reading} */
 const UNREAD = {version: undefined, value: '', item: undefined};
 
-/* `key` is the key that was last read or written. It is empty while a new one is entered. */
+/** @param {Item | undefined} item @param {string} value @returns {Reading} */
+const readingOf = (item, value) => ({version: item ? item.version : 0, value, item});
+
+/**
+ * @typedef {Reading & {key: string, opened?: Reading, pasted?: boolean}} Editor `key` was last read or written, and is empty
+ *     while a new one is entered. If the editor has followed the changes of others, `opened` is what the user had read before
+ *     them. `pasted` tells that text from elsewhere has entered the editor since it was filled.
+ */
+
+/** @type {Editor} */
 const editor = {key: '', ...UNREAD};
+
+/** @param {Editor} known */
+const setEditor = known => Object.assign(editor, {opened: undefined, pasted: false}, known);
 
 const valueField = new ValueField('value-box', 'Value');
 valueField.view.getInputField().id = 'value';
 let languageChosen = false; // The user has overruled the guess.
 
 let edits = 0; // This counts every action in the editor, so that a late answer does not undo a newer one.
-
-/** @typedef {{known: typeof editor, key: string, value: string, ttl: string}} Draft */
-
-/** What was typed but not written when the user opened another key, by the key that was open.
- * @type {Map<string, Draft>} */
-const drafts = new Map();
 
 /** Returns the path prefix that reaches the chosen member, or else a member that can answer. */
 function keyRoute() {
@@ -58,12 +65,6 @@ const unsaved = () => valueField.bytes !== editor.value;
 
 /** Returns whether loading the page again would lose text, or interrupt an undo. */
 const unfinished = () => unsaved() || drafts.size > 0 || undoing;
-
-/** @param {string} key the name to show with the text */
-function keepDraft(key) {
-    if (unsaved())
-        drafts.set(editor.key, {known: {...editor}, key, value: valueField.bytes, ttl: typedTtl()});
-}
 
 /** What the user has chosen for the lease of one key must not apply to the next one. */
 function resetLeaseChoice(ttl = '') {
@@ -107,6 +108,7 @@ function showEditorActions() {
     $('format').hidden = $('upload').hidden = fixed;
     $('expires').hidden = !writes;
     $('leased').hidden = !(writes && key === editor.key && editor.item && editor.item.lease && !typedTtl());
+    $('keep-lease').checked = $('keep-lease').checked || Boolean($('leased').hidden); // A hidden box must detach no lease.
     valueField.view.setOption('readOnly', fixed);
     valueField.view.getInputField().setAttribute('aria-readonly', String(fixed));
     show('denied', key && !writes && `Your roles do not allow ${reads ? '' : 'reading or '}changing this key.`);
@@ -115,14 +117,41 @@ function showEditorActions() {
 /** @param {string} key */
 const hasHistory = key => Boolean(key) && covers(may.read, key);
 
+/** When a lease ends. Renewals change no key, so that of the open key is polled.
+ * @type {{lease?: string, end: LeaseEnd}} */
+const expiry = {end: 'unknown'};
+
+const pollExpiry = poller(EXPIRY_POLL_MS, async () => {
+    const lease = editor.item && editor.item.lease;
+    if (lease && !mirror.stale && !(expiry.lease === lease && expiry.end === 'passed'))
+        Object.assign(expiry, {lease, end: await leaseEnd(lease, new Map()).catch(() => 'unknown')});
+});
+
+/** @param {string} lease @returns {Child[]} */
+function expiryWords(lease) {
+    const end = expiry.lease === lease ? expiry.end : 'unknown', named = link(`lease ${lease}`, 'leases', {lease});
+    if (end === 'passed')
+        return [' Its ', named, ' has ended.'];
+    return [' The key ends with ', named, ...end === 'unknown' ? ['.']
+        : [`, which expires in ${roughly(Math.max(end - Date.now(), 0))} (`, wallTime(end), ') unless it is renewed.']];
+}
+
+function showFacts() {
+    const {value, item} = editor;
+    show('facts', item && [`${counted(value.length, 'byte')}, version ${item.version}, changed `, wallTime(item.timestamp), '.'],
+        item && item.lease && expiryWords(item.lease));
+}
+
 function showEditor() {
-    const {key, value, item} = editor;
-    show('editing', key ? el('bdi', {}, escaped(key.slice(folderOf(key).length) || key, 40))
+    const {key, item} = editor;
+    show('editing', key ? el('bdi', {}, escaped(key.slice(folderOf(key).length) || key))
         : may.write.length > 0 ? 'New key' : 'Read a key');
     show('key-actions', hasHistory(key) && link('History', 'history', {key}, AS_BUTTON),
         (key || here.query.new) && link('Close', 'keys', {...here.query, key: '', new: ''}, AS_BUTTON));
-    show('facts', item && [`${counted(value.length, 'byte')}, version ${item.version}, changed `, wallTime(item.timestamp), '.'],
-        item && item.lease && [' The key ends with ', link(`lease ${item.lease}`, 'leases', {lease: item.lease}), '.']);
+    showFacts();
+    if (item && item.lease && item.lease !== expiry.lease)
+        pollExpiry(true).then(showFacts);
+    showDrafts();
     showEditorActions();
 }
 
@@ -136,50 +165,51 @@ function showInUrl(key) {
 /** Notes what the key is now, and makes the URL name it.
  * @param {string} key @param {Item | undefined} item @param {string} value */
 function takeKey(key, item, value) {
-    Object.assign(editor, {key, item, value, version: item ? item.version : 0});
+    if (key !== editor.key)
+        $('keep-lease').checked = true;
+    setEditor({key, ...readingOf(item, value)});
+    forgetUnsettled(key);
+    show('resumed');
     show('elsewhere');
     showInUrl(key);
 }
 
 /** @param {string} key @param {Item} item */
-function openItem(key, item) {
+function openItem(key, item, escapes = false) {
     const value = bytesOf(item, 'value');
-    fillEditor(key, value);
+    fillEditor(key, value, escapes);
     takeKey(key, item, value);
 }
 
-/** @param {string} key */
-const discardsDraft = key => confirm(`Discard what you have typed for ${escaped(key, KEY_SHOWN) || 'the new key'}?`);
-
-/** Puts what was typed for a key back into the editor, and returns whether there is any.
+/** Shows that a key does not exist. Typed text stays if it is meant for this key, and otherwise becomes a draft.
  * @param {string} key */
-function resumeDraft(key) {
-    const draft = drafts.get(key);
-    if (!draft)
-        return false;
-    drafts.delete(key);
-    Object.assign(editor, draft.known);
-    resetLeaseChoice(draft.ttl);
-    fillEditor(draft.key, draft.value);
-    show('elsewhere', 'This is what you had typed. It has not been written.');
-    return true;
+function openAbsent(key) {
+    const moves = Boolean(editor.key) && key !== editor.key;
+    if (moves) {
+        keepDraft(editor.key);
+        resetLeaseChoice();
+    }
+    if (moves || !unsaved())
+        fillEditor(key, '');
+    takeKey(key, undefined, '');
 }
 
 /** Typed text is kept as a draft if it belongs to another key, and is otherwise replaced only after a question.
  * @param {string} key */
 async function readKey(key) {
+    const edit = ++edits;
     if (key !== editor.key && drafts.has(key)) {
         keepDraft(editor.key || key);
         resumeDraft(key);
         showInUrl(key);
         return '';
     }
-    const edit = ++edits, item = await fetchKey(key);
+    const item = await fetchKey(key);
     if (edit !== edits)
         return 'The answer is not shown, because you have typed since. Press Read to ask again.';
     if (!item) {
-        takeKey(key, undefined, unsaved() ? '' : valueField.bytes);
-        return 'There is no such key.';
+        openAbsent(key);
+        return `There is no such key.${unsaved() ? ' The editor has what you have typed.' : ''}`;
     }
     if (editor.key && key !== editor.key)
         keepDraft(editor.key);
@@ -191,9 +221,33 @@ async function readKey(key) {
     return '';
 }
 
+/** Shows the new value of the open key, but keeps the user's place in it, and their choice of notation and language.
+ * @param {Item} item */
+function refreshEditor(item) {
+    const {key, version, value, opened = {version, value, item: editor.item}} = editor;
+    const language = languageChosen && $('language').value, escapes = valueField.escapes && isPlainText(value);
+    valueField.keepingPlace(() => openItem(key, item, escapes));
+    editor.opened = opened;
+    if (language) {
+        languageChosen = true;
+        valueField.highlight($('language').value = language);
+    }
+    retract('outcome');
+    show('elsewhere', 'The key has changed, and this is its new value.');
+}
+
+/** Returns a sentence about the open key, which is no longer what the editor has read.
+ * @param {Item | undefined} item */
+function changeWords(item) {
+    const sent = unsettledOf(editor.key), latest = follower.changes.find(change => change && bytesOf(change, 'key') === editor.key);
+    if (sent && sent.value === (item && bytesOf(item, 'value')))
+        return item ? 'The key now has the value that you have sent.' : 'The key is gone, as you have asked.';
+    return `The key ${item ? 'was changed' : latest && latest.expired ? 'expired' : 'was deleted'} after you read it.`;
+}
+
 /** Shows a change that somebody else has made to the open key, but never replaces what the user has typed. Returns
- * false if the key could not be read. */
-async function checkOpenKey() {
+ * false if it should be called again. */
+async function checkOpenKey(refreshes = true) {
     const {key, version} = editor, unchanged = () => editor.key === key && editor.version === version;
     if (version === undefined || !covers(may.read, key))
         return true;
@@ -202,90 +256,15 @@ async function checkOpenKey() {
         const item = head && head.version !== version ? await fetchKey(key) : head;
         if (!unchanged() || (item ? item.version : 0) === version)
             return true;
-        if (item && !unsaved() && typedKey() === key) {
-            openItem(key, item);
-            retract('outcome');
-            show('elsewhere', 'The key has changed, and this is its new value.');
-        } else {
-            show('elsewhere', `The key was ${item ? 'changed' : 'deleted'} after you read it.`);
-        }
+        if (valueField.composing)
+            return false;
+        if (refreshes && item && !unsaved() && typedKey() === key && !unsettledOf(key))
+            refreshEditor(item);
+        else
+            show('elsewhere', changeWords(item));
         return true;
     } catch {
         return false;
-    }
-}
-
-/** Returns the header that makes a write depend on a version of its key, or on its absence.
- * @param {number | undefined} version */
-const unchangedSince = version => version ? {'If-Match': `"${version}"`} : {'If-None-Match': '*'};
-
-/** @param {string} verb @param {number} version */
-const committed = (verb, version) => `${verb}: a majority has version ${version} on disk.`;
-
-/** Returns the field that gives a write a new lease or the key's present one, if it is to have any.
- * @param {Item | undefined} item that it replaces @returns {{ttl?: string, lease?: string} | undefined} */
-function chosenLease(item) {
-    const typed = typedTtl();
-    if (typed && ttlFlaw(typed))
-        throw new Error(`Not written. ${ttlFlaw(typed)}`);
-    if (typed)
-        return {ttl: `${durationOf(typed)}ms`};
-    return item && item.lease && $('keep-lease').checked ? {lease: item.lease} : undefined;
-}
-
-/** Writes a key with a lease, which /debug/kv cannot name.
- * @param {string} key @param {string} value @param {{ttl?: string, lease?: string}} leasing @param {object[]} conditions
- * @returns {Promise<Item>} */
-async function putLeased(key, value, leasing, conditions) {
-    const {version, results} = await call('POST', 'txn', {if: conditions,
-        then: [{op: 'put', ...asField('key', key), ...asField('value', value), ...leasing}]});
-    return {version, lease: leasing.lease || results[0].lease, timestamp: Date.now()};
-}
-
-/** Returns false if the value is meant to be JSON but is not, and the user would rather correct it. A value whose
- * beginning is damaged no longer looks like JSON, so the former value counts too.
- * @param {string} former */
-function acceptsJsonFlaw(former) {
-    const meant = $('language').value === 'json' || (!languageChosen && languageOf('', former) === 'json' && !jsonFlaw(former));
-    const flaw = meant && jsonFlaw(valueField.bytes);
-    return !flaw || confirm(`The value is not valid JSON: ${escapedText(utf8(flaw))}. Write it anyway?`);
-}
-
-/** Writes the key, or deletes it if there is no value. The key must still be what `base` says, so that the user never
- * replaces a value unseen.
- * @param {string} key @param {string | undefined} value @param {Reading} base @returns {Promise<Child | Child[]>} */
-async function changeKey(key, value, base) {
-    const blind = !covers(may.read, key), puts = value !== undefined; // A condition needs the right to read.
-    const open = editor.key, edit = edits, {item} = base, leasing = puts && chosenLease(item);
-    if (!covers(may.write, key))
-        throw new Error('Your roles do not allow changing this key.');
-    if (blind && puts && !confirm('You may not read this key. Replace whatever value and lease it has?'))
-        return 'Not written.';
-    const typed = puts && valueField.needlessEscape;
-    if (typed && !confirm(`Hex escapes are on, so ${typed[0]} is one character. A backslash is written \\x5C. Write it so?`))
-        return 'Not written.';
-    if (!puts && !base.version && !blind) // A delete cannot require that the key is absent, so an unseen key is read first.
-        return await fetchKey(key, '&keys_only') ? conflict(key, value, base, edit) : 'There is no such key.';
-    try {
-        const answer = puts && leasing ? await putLeased(key, value, leasing, blind ? [] : [conditionOf({key, now: item})])
-            : await call(puts ? 'PUT' : 'DELETE', `${keyRoute()}debug/kv?key=${inQuery(key)}`, puts ? asArray(value) : undefined,
-                blind ? {} : unchangedSince(base.version));
-        if (answer.deleted === false)
-            return 'There is no such key.';
-        if (!puts || (drafts.get(open) || {}).value === value) // The user may have typed on.
-            drafts.delete(open);
-        if (editor.key === open && edit === edits && typedTtl()) // The next write keeps the new lease.
-            resetLeaseChoice();
-        if (editor.key === open)
-            takeKey(key, puts ? answer : undefined, puts ? value : valueField.bytes);
-        if (here.view === 'keys' && !browser.listing.contains)
-            listKeys();
-        return [committed(puts ? 'Written' : 'Deleted', answer.version), ' ',
-            !blind && link('Undo', 'undo', undoOf(key, answer.version, puts))];
-    } catch (error) {
-        if (!(error instanceof Failure) || !['precondition_failed', 'lease_unknown'].includes(error.code || ''))
-            throw error;
-        return conflict(key, value, base, edit);
     }
 }
 
@@ -293,6 +272,18 @@ function showKeyRoutes() {
     $('through').hidden = recording.frames.length === 0 || !selfNow().view.faults;
     if (!$('through').hidden)
         show('via', el('option', {value: ''}, 'any member'), membersNow().map(m => el('option', {value: m.id}, m.name)));
+}
+
+/** Drops what is in the editor, and reads the key.
+ * @param {string} key */
+function openAfresh(key) {
+    setEditor({key, ...UNREAD});
+    resetLeaseChoice();
+    fillEditor(key || folderOf(browser.listing.prefix), '');
+    show('resumed');
+    show('elsewhere');
+    if (key && covers(may.read, key))
+        report('outcome', () => readKey(key));
 }
 
 /** Opens the key that the URL names.
@@ -303,14 +294,8 @@ function enterEditor(returned) {
         keepDraft(typedKey());
         edits++;
         retract('outcome');
-        if (!resumeDraft(key)) {
-            Object.assign(editor, {key, ...UNREAD});
-            resetLeaseChoice();
-            fillEditor(key || folderOf(browser.listing.prefix), '');
-            show('elsewhere');
-            if (key && covers(may.read, key))
-                report('outcome', () => readKey(key));
-        }
+        if (!resumeDraft(key))
+            openAfresh(key);
     }
     showEditor();
     if (here.query.new && !returned)
@@ -329,7 +314,8 @@ $('key').oninput = $('ttl').oninput = () => {
     showEditorActions();
 };
 
-valueField.view.on('change', view => {
+valueField.view.on('change', (view, {origin = ''}) => {
+    editor.pasted = editor.pasted || ['paste', 'drop', 'setValue'].includes(origin);
     noteEdit();
     showSpaces();
     if (!languageChosen)
@@ -341,7 +327,8 @@ $('editor').onkeydown = event => event.key === 'Enter' && (event.ctrlKey || even
     ? ($('write').click(), false) : true;
 
 /* The fields keep their bytes when the notation changes. Escapes stay on if the text could not show them. */
-$('escapes').onchange = () => fillEditor(typedKey(valueField.escapes), valueField.bytes, $('escapes').checked);
+$('escapes').onchange = () =>
+    valueField.keepingPlace(() => fillEditor(typedKey(valueField.escapes), valueField.bytes, $('escapes').checked));
 
 $('language').onchange = () => {
     languageChosen = true;
@@ -377,25 +364,22 @@ $('file').onchange = () => report('outcome', async () => {
     const [file] = Array.from($('file').files || []), edit = edits;
     $('file').value = ''; // The same file can then be chosen again.
     if (file.size > VALUE_BYTES_MAX)
-        throw new Error(`The file has ${counted(file.size, 'byte')}, which is more than a value can have.`);
+        throw new Error(`Not loaded. ${excessWords(file.size)}`);
     const bytes = fromArray(new Uint8Array(await file.arrayBuffer()));
     if (edit !== edits || (unsaved() && !discardsDraft(editor.key)))
         return 'The file was not loaded, so that your text stays.';
     noteEdit();
     fillEditor(typedKey(), bytes);
+    editor.pasted = true;
     return `The editor has the file's ${counted(bytes.length, 'byte')}. They have not been written.`;
 });
 
 onSubmit('editor', ({submitter}) => {
     const op = submitter ? submitter.getAttribute('value') : 'get';
-    const key = typedKey(), base = key === editor.key ? {...editor} : UNREAD;
-    edits++;
-    if (op === 'get')
-        report('outcome', () => readKey(key));
-    else if (op === 'put')
-        report('outcome', async () => acceptsJsonFlaw(base.value) ? changeKey(key, valueField.bytes, base) : 'Not written.');
-    else if (confirm(`Delete the key ${escaped(key, KEY_SHOWN)} ${inCluster()}?`))
-        report('outcome', () => changeKey(key, undefined, base));
+    valueField.endComposing();
+    const key = typedKey(), value = op === 'put' ? valueField.bytes : undefined;
+    const name = JSON.stringify([op, key, typedTtl(), $('keep-lease').checked, value]);
+    report('outcome', () => op === 'get' ? readKey(key) : once(name, () => saveKey(key, value)));
 });
 
 onbeforeunload = event => {

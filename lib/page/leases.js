@@ -119,7 +119,7 @@ function showLeases() {
 actions.revokeLease = id => {
     if (confirm(`Revoke the lease ${id} ${inCluster()}? That deletes its keys and releases its locks, and cannot be undone.`))
         report('revoked', async () => {
-            const {deleted, more} = await call('DELETE', `leases/${id}`).finally(() => here.view === 'leases' && pollLeases(true));
+            const {deleted, more} = await callOnce('DELETE', `leases/${id}`).finally(() => here.view === 'leases' && pollLeases(true));
             return `The lease was revoked, and ${counted(deleted, 'key')} deleted.${more ? ' The cluster deletes the others.' : ''}`;
         });
 };

@@ -2,6 +2,7 @@
  * The console and the table of its routes. The page is assembled from the files in this
  * directory. Its scripts form one program, which starts in main.js.
  */
+#include <inttypes.h>
 #include <stdio.h>
 
 #include "lib/base/mem.h"
@@ -38,6 +39,7 @@ static const unsigned char scripts[] = {
 #embed "dom.js" suffix(, )
 #embed "bytes.js" suffix(, )
 #embed "api.js" suffix(, )
+#embed "once.js" suffix(, )
 #embed "session.js" suffix(, )
 #embed "route.js" suffix(, )
 #embed "story.js" suffix(, )
@@ -54,14 +56,18 @@ static const unsigned char scripts[] = {
 #embed "browse.js" suffix(, )
 #embed "field.js" suffix(, )
 #embed "keys.js" suffix(, )
+#embed "save.js" suffix(, )
 #embed "drafts.js" suffix(, )
 #embed "export.js" suffix(, )
 #embed "follow.js" suffix(, )
 #embed "diff.js" suffix(, )
+#embed "merge.js" suffix(, )
 #embed "conflict.js" suffix(, )
 #embed "moment.js" suffix(, )
 #embed "history.js" suffix(, )
 #embed "undo.js" suffix(, )
+#embed "choice.js" suffix(, )
+#embed "past.js" suffix(, )
 #embed "lookup.js" suffix(, )
 #embed "leases.js" suffix(, )
 #embed "users.js" suffix(, )
@@ -100,9 +106,10 @@ static void serve_page(void *self, struct http_request *r, struct slice)
     snprintf(policy, sizeof(policy), POLICY, nonce, nonce);
     buf_init(&body, API_REPORT_BYTES);
     buf_printf(&body,
-               "<!DOCTYPE html>\n<html lang=\"en\" data-auth=\"%s\">\n<meta charset=\"utf-8\">\n"
-               "<style nonce=\"%s\">\n%s</style>\n%s",
-               auth_state(page, r), nonce, styles, live_html);
+               "<!DOCTYPE html>\n<html lang=\"en\" data-value-limit=\"%" PRIu64
+               "\" data-auth=\"%s\">\n"
+               "<meta charset=\"utf-8\">\n<style nonce=\"%s\">\n%s</style>\n%s",
+               server_value_bytes_max(page->server), auth_state(page, r), nonce, styles, live_html);
     for (size_t i = 0; i < sizeof(libraries) / sizeof(libraries[0]); i++)
         buf_printf(&body, "<script nonce=\"%s\">\n%s</script>\n", nonce, libraries[i]);
     buf_printf(&body, "<script nonce=\"%s\">\n'use strict';\n", nonce);

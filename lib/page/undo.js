@@ -9,7 +9,6 @@
  */
 
 const PLAN_STEPS = 5000, PLAN_KEYS = 200000, PLAN_CHARACTERS = 64 << 20; // The page gives up above any of these.
-const STEPS_SHOWN = 100, STEPS_OPEN = 10;
 const TTL_MS_MIN = 1000, TTL_MS_MAX = 720 * 3600000;
 const MOMENT_TIMEOUT_MS = 3000;
 const TXN_OPERATIONS = 1024, TXN_CHARACTERS = 3 << 19; // A transaction may have 2 MiB.
@@ -67,14 +66,17 @@ const sameContents = (a, b) => a.value === b.value && a.value_base64 === b.value
 /** @param {string[]} queries @param {string} at */
 const asOf = (queries, at) => queries.map(query => `${query}&at=${inQuery(at)}`);
 
+/** Returns the scans of the keys that the user may read in one part of a prefix.
+ * @param {string} prefix @param {KeyRange} part */
+const readableIn = (prefix, part) => readableQueries(prefix, '', may.read.flatMap(range => overlap(range, part)));
+
 /** Returns the scans that read each shard's part of a prefix at a version of its own.
  * @param {string} prefix @param {string[]} versions */
 function partsAsOf(prefix, versions) {
     const parts = partsOf(prefix);
     if (parts.length !== versions.length)
         throw new Error('The shards have changed since. Press Compare to go by the time instead.');
-    return parts.flatMap((part, i) =>
-        asOf(readableQueries(prefix, '', may.read.flatMap(range => overlap(range, part))), versions[i]));
+    return parts.flatMap((part, i) => asOf(readableIn(prefix, part), versions[i]));
 }
 
 /** Returns a reader of a scan, whose `head` is the next row, or undefined at the end. It overrides the node's read mode,
@@ -206,8 +208,8 @@ function transactionsOf(steps) {
 function sendSteps(steps) {
     const [{key, then, now}] = steps;
     if (steps.length > 1 || !then || then.lease)
-        return call('POST', 'txn', {if: steps.map(conditionOf), then: steps.map(operationOf)});
-    return call('PUT', `debug/kv?key=${inQuery(key)}`, asArray(bytesOf(then, 'value')), unchangedSince(now ? now.version : 0));
+        return new KeyWrite('POST', 'txn', {if: steps.map(conditionOf), then: steps.map(operationOf)}).send();
+    return new KeyWrite('PUT', `debug/kv?key=${inQuery(key)}`, asArray(bytesOf(then, 'value')), unchangedSince(now ? now.version : 0)).send();
 }
 
 /** Writes the steps at once if it can. It skips the keys that have changed, and divides what the node cannot take in
@@ -271,17 +273,24 @@ async function carryOut(all) {
 }
 
 actions.undo = () => {
-    const steps = plan ? plan.steps : [], free = steps.filter(({obstacle}) => !obstacle), leased = free.filter(changesLease).length;
-    if (undoing || free.length === 0 || !confirm(`Revert ${counted(free.length, 'key')} ${inCluster()} to ${planMoment.words}?${
-        leased > 0 ? ` This includes ${counted(leased, 'key')} with a lease, so it may revive a lock, or take one from its holder.` : ''}`))
+    const chosen = chosenSteps(), steps = [...chosen, ...choice.steps.filter(({obstacle}) => obstacle)];
+    const leased = chosen.filter(changesLease).length, deleted = chosen.filter(({then}) => !then).length;
+    const question = [`Revert ${counted(chosen.length, 'key')} ${inCluster()} to ${planMoment.words}?`,
+        deleted > 0 && `This deletes ${counted(deleted, 'key')}.`,
+        leased > 0 && `This includes ${counted(leased, 'key')} with a lease, so it may revive a lock, or take one from its holder.`];
+    if (undoing || !plan || chosen.length === 0 || !confirm(question.filter(Boolean).join(' ')))
         return;
-    plan = undefined;
     undoing = true;
-    ['planned', 'plan', 'swept'].forEach(retract);
+    dropPlan();
+    retract('swept');
     $('main').focus({preventScroll: true});
     report('undone', () => carryOut(steps).finally(() => {
         undoing = false;
         undoneUnseen = here.view !== 'undo';
+        if (here.view === 'undo')
+            listPast();
+        else if (here.view === 'keys')
+            listKeys();
     }));
 };
 
@@ -311,24 +320,6 @@ function revertCommand(prefix) {
         ctlCommand(`revert ${prefix ? `--prefix ${shellWord(prefix)}` : '--all'} --to ${planMoment.to}`)];
 }
 
-/** @param {Step} step */
-const stepVerb = ({then, now}) => !now ? 'deleted' : !then ? 'created' : 'changed';
-
-/** A difference is computed when it is first opened.
- * @param {Step} step @param {boolean} open */
-function drawStep(step, open) {
-    const {key, then, now, obstacle, ttl} = step;
-    const details = el('details', open ? {open: ''} : {},
-        el('summary', {class: 'pick'}, el('span', {class: `tag ${stepVerb(step)}`}, stepVerb(step)),
-            el('bdi', {class: 'bytes'}, escaped(key, KEY_SHOWN)),
-            obstacle && el('span', {class: 'warn'}, ` left alone: ${obstacle}`),
-            !obstacle && then && then.lease && changesLease(step) &&
-                el('span', {class: 'dim'}, ttl ? ' gets a new lease' : ' gets its lease back')));
-    details.addEventListener('toggle', () => details.append(previewDiff(then && bytesOf(then, 'value'), now && bytesOf(now, 'value')),
-        link('History', 'history', {key})), {once: true});
-    return details;
-}
-
 /** A name that matches nothing is a slip, and no proof that nothing has changed.
  * @param {Query} query @param {string} at @returns {Promise<Child[]>} */
 async function nothingSelected(query, at) {
@@ -349,12 +340,10 @@ async function compare() {
     try {
         made = await makePlan(query, at, stillHere);
     } catch (error) {
-        const oldest = error instanceof Failure && error.details.oldest;
-        if (!oldest)
+        if (!(error instanceof Failure && error.details.oldest))
             throw error;
         return [el('span', {class: 'bad'}, `The history does not reach back ${ms ? `to ${exactTime(ms)}` : 'that far'}. `),
-            spansShards(query.key || prefix) ? 'Choose a later moment.'
-                : link(`Compare with version ${oldest}, the oldest`, 'undo', {...query, to: String(oldest)})];
+            'Choose a later moment, or one of the past changes.'];
     }
     const moment = stillHere() && await describeMoment(query, made, ms);
     if (ttl && made.complete)
@@ -365,28 +354,27 @@ async function compare() {
     show('moment', `The moment is ${moment.words}.`);
     if (made.compared === 0)
         return nothingSelected(query, at);
-    const {steps, compared, complete} = made, free = steps.filter(({obstacle}) => !obstacle).length;
+    const {steps, compared, complete} = made;
     const counts = ['deleted', 'changed', 'created']
         .map(verb => `${steps.filter(step => stepVerb(step) === verb).length.toLocaleString('en')} ${verb}`);
     plan = complete ? made : undefined;
     $('with-leases').hidden = !complete || !steps.some(({obstacle}) => LEASE_OBSTACLES.includes(obstacle));
-    // If not all steps fit, those that replace a present value come first.
-    const shown = steps.length > STEPS_SHOWN ? [...steps].sort((a, b) => Number(!a.now) - Number(!b.now)) : steps;
-    show('plan', shown.slice(0, STEPS_SHOWN).map(step => drawStep(step, steps.length <= STEPS_OPEN)),
-        steps.length > STEPS_SHOWN && el('p', {class: 'dim'}, `These are the first ${STEPS_SHOWN}; raftkv-ctl diff lists all.`));
+    beginChoice(made);
     if (!complete)
         return [el('span', {class: 'warn'},
             `This is too much for the console, which stopped after ${counted(compared, 'key')}: ${counts.join(', ')}.`),
-            ...revertCommand(prefix),
+            ...emptiesPrefix(made) ? [' None of them existed then, so undoing would delete them all.'] : revertCommand(prefix),
             query.left && 'The command also reverts later changes, so try it with --dry-run first.'];
     if (steps.length === 0)
         return [`Nothing differs among ${counted(compared, 'key')}.`, ms === undefined && ' To undo a write, give the version before it.'];
     const writes = steps.some(({key}) => covers(may.write, key));
-    return [el('div', {class: 'title'}, el('span', {}, el('b', {}, `Since then: ${counts.join(', ')}.`),
+    return [el('b', {}, `Since then: ${counts.join(', ')}.`),
         writes ? ' Undoing writes the old values (-) again in place of the present ones (+).'
             : ' The old values have a minus sign, and the present ones a plus sign.',
-        query.left && steps.some(({obstacle}) => obstacle === 'it has a later change') && ' To undo later changes as well, press Compare.'),
-    free > 0 && button(`Undo ${counted(free, 'change')}`, 'undo', '', 'primary')), ...writes ? drawLeftAlone(steps) : []];
+        query.left && steps.some(({obstacle}) => obstacle === 'it has a later change') && ' To undo later changes as well, press Compare.',
+        writes && emptiesPrefix(made) &&
+            el('p', {class: 'warn'}, 'None of these keys existed then, so undoing deletes them. Choose those that should go.'),
+        ...writes ? drawLeftAlone(steps) : []];
 }
 
 /** @param {string} prefix */
@@ -404,16 +392,20 @@ views.undo = {
     allowed: () => may.read.length > 0,
     enter() {
         const {key, prefix = '', to} = here.query;
-        plan = undefined;
+        dropPlan();
         show('undo-title', crumbs(key || prefix), el('span', {class: 'dim'}, ' › '), undoTitle(key || prefix));
         $('undo-scope').value = key ? 'key' : 'prefix';
         $('undo-keys').value = escaped(key || prefix);
-        $('undo-to').value = escaped(to || '10m');
+        $('undo-to').value = escaped(to || '');
         $('with-leases').hidden = true;
-        ['planned', 'plan', ...undoing || undoneUnseen ? [] : ['undone'], 'moment'].forEach(retract);
+        [...undoing || undoneUnseen ? [] : ['undone'], 'moment'].forEach(retract);
         undoneUnseen = false;
-        if (to)
+        if (to) {
+            scrollTo(0, 0); // The link of a past change may be far below the result.
             report('planned', compare);
+        }
+        listPast();
     },
+    tick: () => pastSubjectNow() !== pastSubject && listPast(),
     shortcuts: [...ROW_SHORTCUTS, ['/', 'choose the moment', () => $('undo-to').select()]],
 };

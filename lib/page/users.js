@@ -157,11 +157,18 @@ function manage(question, change) {
         report('managed', () => change().finally(() => pollAccounts(true)));
 }
 
+/** Empties a field, unless the user has typed on while its text was being sent.
+ * @param {string} id @param {string} sent */
+function clearSent(id, sent) {
+    if ($(id).value === sent)
+        $(id).value = '';
+}
+
 /** @param {'user' | 'role'} kind */
 const addName = kind => report('added', async () => {
     const name = $(`new-${kind}`).value, stillHere = whileHere();
-    await call('POST', `${kind}s`, {name});
-    $(`new-${kind}`).value = '';
+    await callOnce('POST', `${kind}s`, {name});
+    clearSent(`new-${kind}`, name);
     await pollAccounts(true);
     if (stillHere())
         go('users', {[kind]: utf8(name)});
@@ -171,7 +178,7 @@ const addName = kind => report('added', async () => {
 /** @param {'user' | 'role'} kind @param {string} name @param {() => string} path */
 const removeName = (kind, name, path) => manage(`Remove the ${kind} ${shownName(name)}`, async () => {
     const stillHere = whileHere();
-    await call('DELETE', path());
+    await callOnce('DELETE', path());
     if (stillHere())
         go('users');
     show('added', `The ${kind} ${shownName(name)} was removed.`);
@@ -184,30 +191,41 @@ actions.removeUser = () => removeName('user', chosenUser(), userPath);
 actions.removeRole = () => removeName('role', chosenRole(), rolePath);
 
 onSubmit('grant-role', () => manage('', async () => {
-    await call('PUT', `${userPath()}/roles/${segment($('granted-role').value)}`);
+    await callOnce('PUT', `${userPath()}/roles/${segment($('granted-role').value)}`);
     return 'The role was granted.';
 }));
 
 actions.revokeRole = name => manage(`Revoke the role ${shownName(name)} from ${shownName(chosenUser())}`, async () => {
-    await call('DELETE', `${userPath()}/roles/${segment(name)}`);
+    await callOnce('DELETE', `${userPath()}/roles/${segment(name)}`);
     return 'The role was revoked.';
 });
 
-onSubmit('add-token', () => manage('', async () => {
-    const typed = $('token-ttl').value.trim(), ms = durationOf(typed);
-    const {token} = await call('POST', 'tokens', {user: chosenUser(), ttl: ms > 0 ? `${ms}ms` : typed || undefined});
-    return ['Copy this token now, because it is not shown again:', el('pre', {class: 'command'}, token)];
-}));
+/** Only this answer has the token, so it is revoked if the user is no longer there to see it. */
+async function createToken() {
+    const typed = $('token-ttl').value.trim(), ms = durationOf(typed), user = chosenUser();
+    const {token} = await callOnce('POST', 'tokens', {user, ttl: ms > 0 ? `${ms}ms` : typed || undefined})
+        .catch(error => Promise.reject(error.details.outcome === 'not_applied' ? error
+            : new Error(`${error.message} If a new token appears in the list, revoke it, because nobody has received it.`)));
+    if (here.view !== 'users' || chosenUser() !== user)
+        await callOnce('DELETE', `tokens/${token.split('_')[1]}`);
+    else
+        show('new-token', 'Copy this token now, because it is not shown again:', el('pre', {class: 'command'}, token));
+    return '';
+}
+
+onSubmit('add-token', () => manage($('new-token').textContent ? 'Hide the token that is shown, and create another one' : '', createToken));
 
 actions.revokeToken = id => manage(`Revoke the token ${id} of ${shownName(chosenUser())}`, async () => {
-    await call('DELETE', `tokens/${id}`);
+    await callOnce('DELETE', `tokens/${id}`);
+    if ($('new-token').textContent.includes(`rkv_${id}_`))
+        show('new-token');
     return 'The token was revoked.';
 });
 
 /** @param {string | null} password */
 async function setPassword(password) {
     $('password').value = '';
-    await call('POST', `${userPath()}/password`, {password});
+    await callOnce('POST', `${userPath()}/password`, {password});
     return `The password was ${password === null ? 'removed' : 'set'}, and the user's logins have ended.`;
 }
 
@@ -216,19 +234,20 @@ actions.removePassword = () => manage(`Remove the password of ${shownName(chosen
 
 /* An empty prefix means all keys, which should not be granted by a slip. */
 onSubmit('grant-right', () => {
-    const scope = $('scope').value, keys = unescaped($('right-keys').value),
-        end = scope === 'start' && unescaped($('right-end').value);
+    const scope = $('scope').value, typed = $('right-keys').value, typedEnd = $('right-end').value;
+    const keys = unescaped(typed), end = scope === 'start' && unescaped(typedEnd);
     manage(keys || end || scope === 'key' ? '' : 'Grant this right to all keys', async () => {
-        await call('POST', `${rolePath()}/grant`,
+        await callOnce('POST', `${rolePath()}/grant`,
             {access: $('access').value, ...asField(scope, keys), ...end && asField('end', end)});
-        $('right-keys').value = $('right-end').value = '';
+        clearSent('right-keys', typed);
+        clearSent('right-end', typedEnd);
         return 'The right was granted.';
     });
 });
 
 actions.revokeRight = json => manage(
     `Revoke the right of ${shownName(chosenRole())} to ${el('span', {}, rightWords(JSON.parse(json))).textContent}`, async () => {
-        await call('POST', `${rolePath()}/revoke`, JSON.parse(json));
+        await callOnce('POST', `${rolePath()}/revoke`, JSON.parse(json));
         return 'The right was revoked.';
     });
 
@@ -242,12 +261,13 @@ views.users = {
     enter() {
         accounts.tokens = undefined;
         $('password').value = '';
-        ['managed', 'added'].forEach(retract);
+        $('access').value = 'read'; // Each role starts with the safe choice.
+        ['managed', 'added', 'new-token'].forEach(retract);
         showAccounts();
         pollAccounts(true);
     },
     tick: () => pollAccounts(),
-    leave: () => retract('managed'), // It may show a token.
+    leave: () => retract('new-token'),
     get shortcuts() {
         return may.admin ? [...ROW_SHORTCUTS, /** @type {Shortcut} */ (['/', 'filter', () => $('name-filter').focus()])] : [];
     },

@@ -136,12 +136,12 @@ def merges():
              ("[{on: 0, id: a}, {on: 0, id: b}]", "[{on: 0, id: b}]", "[{on: 1, id: a}, {on: 0, id: b}]", None),
              ("port=10", "port=20", "port=11", None),
              ("\xff a b c", "\xff x b c", "\xff a b y", None))
-    got = js("arguments[0].map(texts => merged(...texts))", [case[:3] for case in cases])
+    got = js("arguments[0].map(texts => merged(...texts).both ?? null)", [case[:3] for case in cases])
     assert got == [case[3] for case in cases], got
 
     draw = random.Random(1)  # A change that meets no other is reproduced, and a difference shows both values.
     pairs = [["".join(draw.choices("ab \n", k=draw.randrange(30))) for _ in "ab"] for _ in range(300)]
-    assert js("arguments[0].map(([a, b]) => merged(a, b, a))", pairs) == [b for _, b in pairs]
+    assert js("arguments[0].map(([a, b]) => merged(a, b, a).both)", pairs) == [b for _, b in pairs]
     assert js("""arguments[0].every(([a, b]) => a === b || [['del', a, b], ['ins', b, a]].every(([tag, own, other]) =>
         own.split('\\n').every(line => other.split('\\n').includes(line) ||
             [...drawDiff(a, b).querySelectorAll(tag)].some(row => row.textContent.slice(2) === line))))""", pairs)
@@ -305,9 +305,21 @@ def slow_folders():
     sees("#keys .pick", "^database$")
 
 
+def assert_moments(forms: dict[str, str], now: str) -> None:
+    got = js("""arguments[0].map(text => {
+        try { return parseMoment(text, Date.parse(arguments[1])).at; } catch { return 'refused'; } })""",
+             list(forms), now)
+    wrong = {typed: at for typed, at in zip(forms, got) if at != forms[typed]}
+    assert not wrong, wrong
+
+
 def moments():
+    lines = (Path(__file__).parent.parent / "unit/base_moment.tsv").read_text().splitlines()
+    examples = [line.split("\t") for line in lines if not line.startswith("#")]
+    devtools("Emulation.setTimezoneOverride", timezoneId="Europe/Berlin")
+    assert_moments({typed: meant for meant, typed in examples}, "2024-03-01T12:00:00Z")
+
     devtools("Emulation.setTimezoneOverride", timezoneId="Asia/Kolkata")
-    now = "Date.parse('2027-01-02T10:00:00Z')"  # It is 15:30 there.
     forms = {"56": "56", "now": "0ms", "1h30m": "5400000ms", "1d": "86400000ms", "10min": "600000ms",
              "1.5 hours ago": "5400000ms", "15:00": "2027-01-02T09:30:00.000Z", "16:14:10": "2027-01-01T10:44:10.000Z",
              "9:05Z": "2027-01-02T09:05:00.000Z", "2027-01-02": "2027-01-01T18:30:00.000Z",
@@ -315,10 +327,9 @@ def moments():
              "2027-01-02T09:00:01,234567890-01:00": "2027-01-02T10:00:01.234Z",
              "2027-01-02T09:00:00+0100": "2027-01-02T08:00:00.000Z",
              "Sat Jan  2 09:00:00 UTC 2027": "2027-01-02T09:00:00.000Z",
-             **dict.fromkeys(("", "1x", "1h30", "-5m", "24:00", "12:60", "2027-02-30", "15:00 CET", "Jan"), "refused")}
-    got = js(f"""arguments[0].map(text => {{
-        try {{ return parseMoment(text, {now}).at; }} catch {{ return 'refused'; }} }})""", list(forms))
-    assert dict(zip(forms, got)) == forms, got
+             "Sat Jan  2 09:00:00 IST 2027": "2027-01-02T03:30:00.000Z",
+             **dict.fromkeys(("", "1x", "Jan"), "refused")}
+    assert_moments(forms, "2027-01-02T10:00:00Z")  # It is 15:30 there.
     assert script("""const now = Date.now(), minute = now - now % 60000, day = new Date(2025, 2, 5).getTime();
         return [minute, day].every(ms => [exactTime(ms), wallTime(ms).title].every(text => timeOf(text, now) === ms)) &&
             timeOf(wallTime(day).textContent, now) === day && timeOf(wallTime(minute).textContent, now) === minute;""")

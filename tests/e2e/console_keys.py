@@ -289,7 +289,7 @@ def undoing():
     open_view("keys", prefix="app/")
     press("Compare and undo")
     enter("#undo-to", "1" + Keys.ENTER)
-    sees("#planned", "does not reach back that far. Compare with version")
+    sees("#planned", "does not reach back that far. Choose a later moment")
     enter("#undo-to", f"{before}{Keys.ENTER}")
     sees("#plan summary", "^changedapp/changed\ncreatedapp/created\ndeletedapp/deleted\n"
                           "deletedapp/ended left alone: it had a lease\nchangedapp/kept\nchangedapp/raced\n"
@@ -323,6 +323,7 @@ def undoing():
     assert stored("many/") == many | later
 
     prefix = "it's $(a) é/"
+    before = put(f"{prefix}!")
     put_all({f"{prefix}{i}": "" for i in range(5001)})
     open_view("undo", prefix=prefix, to=before)
     sees("#planned", "too much for the console")
@@ -330,7 +331,7 @@ def undoing():
     words = texts("#planned pre")[0] + " " + js(r"shellWord('\xff\n\'a')")
     assert subprocess.check_output(["bash", "-c", f"printf '%s|' {words}"]) == \
         f"raftkv-ctl|--endpoints|{url}|revert|--prefix|{prefix}|--to|{before}|".encode() + b"\xff\n'a|"
-    assert not texts("#planned button")
+    assert not texts("#chosen button")
 
 
 def locks():

@@ -136,13 +136,14 @@ def administration():
     press("Revoke", "#tokens")
     agree()
     sees("#tokens", "^There are no tokens")
+    sees("#new-token", "^$")
     enter("#token-ttl", "1h" + Keys.ENTER)
-    token = sees("#managed pre", r"rkv_\S+")[0]
+    token = sees("#new-token pre", r"rkv_\S+")[0]
     sees("#tokens", ", expires")
     pictures("user")
     press("gone")
     sees("#subject", "^User gone$")
-    assert "rkv_" not in texts("#managed")[0] and not texts("#users-view b")
+    assert "rkv_" not in texts("#new-token")[0] and not texts("#users-view b")
     press("Remove user")
     agree("Remove the user gone")
     until(lambda: "gone" not in texts("#users a"))

@@ -45,6 +45,13 @@ surveyed() { # NODE FILTER [JQ_ARGUMENT…]
     visit editing node1
 }
 
+# bats test_tags=full
+@test "the console loses no edit, repeats no change, and lets the user choose what to undo" {
+    start_node node1
+    wait_ready
+    visit safety node1
+}
+
 @test "the console does not plan an undo from a node that may be behind" {
     start_cluster 2 --read-mode stale
     put node1 a old

@@ -11,6 +11,7 @@ from selenium.webdriver.common.keys import Keys
 import console_keys
 from console_editor import editing
 from console_keys import ROWS
+from console_safety import safety
 from console_users import logins
 from visitor import (agree, api, back, emulate, enter, find, js, kv, open_view, picture, pictures, press, put, run,
                      script, sees, shortcut, texts, until, url)
@@ -329,6 +330,8 @@ def shards():
     put("pear", b"2")
     open_view("history", key="pear")
     sees("#version .diff > *", "^- 1\n\\+ 2$")
+    open_view("undo")
+    sees("#past td:last-child", "^written pear\ndeleted b\n")  # The changes of both shards are in one list.
     open_view("undo", to=moment)
     press("Undo 2 changes")
     agree()
@@ -361,4 +364,4 @@ def behind():
 
 
 run({visit.__name__: visit for visit in (learner, operator, timings, coordination, zones, proxied, logins,
-                                         standby, shards, behind, editing)}[sys.argv[1]])
+                                         standby, shards, behind, editing, safety)}[sys.argv[1]])

@@ -9,6 +9,7 @@ import re
 import sys
 import urllib.parse
 import urllib.request
+from collections.abc import Callable
 from contextlib import contextmanager
 
 from selenium.common.exceptions import NoAlertPresentException, StaleElementReferenceException, TimeoutException
@@ -106,6 +107,15 @@ def enter(selector, text):
 def shortcut(keys):
     """Types wherever the focus is."""
     ActionChains(browser).send_keys(keys).perform()
+
+
+def double_click(selector: str, between: Callable[[], object]) -> None:
+    """The page counts the second click as that of a double click, however long `between` takes."""
+    until(lambda: shown(selector))
+    target = find(selector)
+    target.click()
+    between()
+    script("arguments[0].dispatchEvent(new MouseEvent('click', {detail: 2, bubbles: true, cancelable: true}))", target)
 
 
 def open_view(view, **query):
