@@ -11,22 +11,28 @@ const PAST_TIMEOUT_MS = 20000;
 
 let pastSubject = ''; // What the table shows.
 
-/** Returns the latest changes among some versions of one shard, the newest first, or else why the watch has ended.
- * @param {string} watch its path @param {number} from @param {number} to */
-async function readStretch(watch, from, to) {
+/** Returns the latest changes among some versions, the newest first, or else why the watch has ended. If the keys have moved,
+ * their former shard has the earlier changes, and each shard names the next one to ask.
+ * @param {string} watched @param {number} from @param {number} to */
+async function readStretch(watched, from, to) {
     const source = new AbortController(), timer = setTimeout(() => source.abort(), PAST_TIMEOUT_MS);
-    let changes = /** @type {PastChange[]} */ ([]), complete = false;
-    const error = await readWatch(`${watch}&from=${from}&values=0&wait=0s`, source.signal, ({next, timestamp = 0, events = []}) => {
+    const read = {changes: /** @type {PastChange[]} */ ([]), next: from};
+    /** @param {WatchLine} line */
+    const take = ({next, timestamp = 0, events = []}) => {
         if (events.length > 0 && events[0].version <= to) {
             const change = {version: events[0].version, timestamp, count: events.length, named: events.slice(0, PAST_KEYS_NAMED)};
-            changes = [change, ...changes.slice(0, PAST_ROWS)];
+            read.changes = [change, ...read.changes.slice(0, PAST_ROWS)];
         }
-        complete = next > to;
-        if (complete)
+        read.next = next || read.next;
+        if (read.next > to)
             source.abort();
-    });
+    };
+    const ask = (route = '') => readWatch(`${route}watch?${watched}&from=${read.next}&values=0&wait=0s`, source.signal, take);
+    let error = await ask();
+    for (let tries = 1; tries < HISTORY_TRIES && error.owner && error.code === 'wrong_shard' && !source.signal.aborted; tries++)
+        error = await ask(routeToShard(error.owner.cluster));
     clearTimeout(timer);
-    return complete ? {changes} : {changes: [], error: source.signal.aborted ? {message: 'the history is too long to read'} : error};
+    return {changes: read.changes, error: read.next <= to && (source.signal.aborted ? {message: 'the history is too long to read'} : error)};
 }
 
 /** Returns the latest changes of some keys of one shard, up to a moment. More than a page of them shows that there are others.
@@ -35,16 +41,14 @@ async function pastChangesOf(scan, watched, at, wanted) {
     const found = /** @type {PastChange[]} */ ([]);
     let {index: to} = await readPage(`kv?limit=1&keys_only&${scan}&at=${inQuery(at)}`).catch(error =>
         error.code === 'compacted' ? {index: 0} : Promise.reject(error));
-    for (let stretch = PAST_STRETCH, oldest = 1, route = ''; to >= oldest && found.length <= PAST_ROWS && wanted();) {
-        const from = Math.max(to - stretch + 1, oldest), {changes, error} = await readStretch(`${route}watch?${watched}`, from, to);
+    for (let stretch = PAST_STRETCH, oldest = 1; to >= oldest && found.length <= PAST_ROWS && wanted();) {
+        const from = Math.max(to - stretch + 1, oldest), {changes, error} = await readStretch(watched, from, to);
         if (!error) {
             found.push(...changes);
             to = from - 1;
             stretch *= PAST_GROWTH;
         } else if (error.oldest && error.oldest > oldest) {
             oldest = error.oldest;
-        } else if (error.owner && !route && routeToShard(error.owner.cluster)) {
-            route = routeToShard(error.owner.cluster);
         } else {
             throw new Failure('GET', error);
         }

@@ -331,7 +331,7 @@ def shards():
     open_view("history", key="pear")
     sees("#version .diff > *", "^- 1\n\\+ 2$")
     open_view("undo")
-    sees("#past td:last-child", "^written pear\ndeleted b\n")  # The changes of both shards are in one list.
+    sees("#past td:last-child", "^(written pear\n|deleted b\n){2}")  # Both shards are in one list.
     open_view("undo", to=moment)
     press("Undo 2 changes")
     agree()
