@@ -1,5 +1,6 @@
 """Each call of the Python package against a real node, which the variables of raftkv-ctl name."""
 
+import asyncio
 import inspect
 import math
 import os
@@ -145,12 +146,13 @@ class Data(Case):
         a, b, c = (self.p + name for name in "abc")
         create = self.kv.txn().if_absent(a).put(a, "1", ttl=60).add(b, 5).get(c).delete(c)
         result = create.commit()
-        self.assertTrue(result.succeeded)
+        self.assertTrue(result.succeeded and result)
         self.assertEqual([item and item.version for item in result.items], [result.version] * 2 + [None] * 2)
         self.assertEqual((result.items[1].text, self.text("a")), ("5", "1"))
         self.assertRaises(raftkv.ConditionFailedError, create.commit)
         result = create.otherwise().get(b).commit()
         self.assertEqual((result.succeeded, [item.text for item in result.items]), (False, ["5"]))
+        self.assertFalse(result)
         self.kv.txn().if_value(a, "1").if_present(b).if_version(c, 0).delete(a).commit()
         self.assertIsNone(self.text("a"))
 
@@ -164,9 +166,10 @@ class Data(Case):
             (ValueError, "UTF-8", lambda: kv.put(key, "\ud800")),
             (ValueError, "if_version", lambda: kv.put(key, "", if_version=2**64)),
             (ValueError, "amount", lambda: kv.add(key, 2**63)),
-            (ValueError, "TTL", lambda: kv.put(key, "", ttl=0)),
-            (ValueError, "TTL", lambda: kv.txn().put(key, "", ttl=math.inf).commit()),
-            (ValueError, "TTL", lambda: kv.register(key, "", ttl=0.1)),
+            (ValueError, "seconds", lambda: kv.put(key, "", ttl=0)),
+            (ValueError, "seconds", lambda: kv.txn().put(key, "", ttl=math.inf).commit()),
+            (ValueError, "seconds", lambda: kv.register(key, "", ttl=0.1)),
+            (TypeError, "not awaited", lambda: kv.follow(key, on_change=asyncio.sleep)),
             (ValueError, "ttl", lambda: kv.lock(key, ttl=math.nan)),
             (ValueError, "wait", lambda: kv.lock(key, wait=-1)),
             (ValueError, "LIMIT", lambda: list(kv.scan(key, limit=0))),
@@ -212,6 +215,7 @@ class Coordination(Case):
             self.assertEqual([item.text for item in second.values()], ["2", "0", "1"])
             self.assertGreaterEqual(second.version, version)
             self.assertEqual(list(first), [self.p + "m"])
+            self.assertIn(self.p.encode() + b"m", first)
             later = iter(follower)
             self.assertIs(next(later), second)
             self.kv.delete(self.p + "m")

@@ -11,7 +11,7 @@ from ._handles import Pool, checked, new_handle
 from ._held import Lock, Registration
 from ._keys import Keys
 from ._library import Option, lib
-from ._values import Data, c_string, integer, milliseconds, sized, unsigned
+from ._values import Data, c_string, integer, milliseconds, sized, ttl_ms, unsigned
 from ._watch import Watch
 
 File: TypeAlias = str | os.PathLike[str]
@@ -24,9 +24,9 @@ class Client(Keys):
         """Returns the id of a new lease, which is not renewed by itself. `key` selects its shard."""
         lease = c_uint64()
         if key is None:
-            self._pool.call(lib.lease_grant, milliseconds("ttl", ttl), byref(lease))
+            self._pool.call(lib.lease_grant, ttl_ms(ttl), byref(lease))
         else:
-            self._pool.call(lib.lease_grant_for, *sized(key), milliseconds("ttl", ttl), byref(lease))
+            self._pool.call(lib.lease_grant_for, *sized(key), ttl_ms(ttl), byref(lease))
         return lease.value
 
     def renew_lease(self, lease: int) -> None:

@@ -5,7 +5,7 @@ import functools
 import itertools
 import logging
 import threading
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Coroutine, Iterator, Mapping
 from ctypes import byref, c_void_p
 from typing import Self
 
@@ -30,8 +30,8 @@ class State(Mapping[str, Item]):
     def _keys(self) -> list[str]:
         return sorted(self._items, key=encode)
 
-    def __getitem__(self, key: str) -> Item:
-        return self._items[key]
+    def __getitem__(self, key: str | bytes) -> Item:
+        return self._items[key.decode(errors="surrogateescape") if isinstance(key, bytes) else key]
 
     def __iter__(self) -> Iterator[str]:
         return iter(self._keys)
@@ -71,8 +71,9 @@ class Follower:
         try:
             with self._follow as follow:
                 self._state = _changed(State({}, 0), follow)
-            if on_change:
-                on_change(self._state)
+            if on_change and isinstance(result := on_change(self._state), Coroutine):
+                result.close()
+                raise TypeError("on_change is not awaited; give a function that calls asyncio.run_coroutine_threadsafe")
             threading.Thread(target=self._run, name="raftkv-follow", daemon=True).start()
         except BaseException:
             self._follow.close()

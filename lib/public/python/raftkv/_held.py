@@ -15,7 +15,7 @@ from ._handles import Pool, Shared
 from ._keys import Keys
 from ._library import OK, lib
 from ._signals import wait_for
-from ._values import Data, encode, milliseconds, sized, wait_ms
+from ._values import Data, encode, sized, ttl_ms, wait_ms
 
 log = logging.getLogger("raftkv")
 POLL_MAX_MS = 2**31 - 1
@@ -32,7 +32,7 @@ class Lock(Keys):
     def __init__(self, pool: Pool, key: Data, value: Data | None, ttl: float, wait: float | None) -> None:
         name = encode(key)
         holder = f"{os.uname().nodename}:{os.getpid()}" if value is None else value
-        arguments = *sized(name), *sized(holder), milliseconds("ttl", ttl), wait_ms("wait", wait)
+        arguments = *sized(name), *sized(holder), ttl_ms(ttl), wait_ms("wait", wait)
         self._lock = pool.open(Shared("lock", _release_lock, lib.lock_free), lib.lock_acquire, *arguments)
         with self._lock as lock:
             self.token: int = lib.lock_token(lock)
@@ -103,7 +103,7 @@ class Registration:
         self.key = encode(key).decode(errors="surrogateescape")
         self._mutex = threading.RLock()  # the library allows one thread at a time
         member = Shared("registration", functools.partial(_release_registration, self._mutex), lib.registration_free)
-        self._registration = pool.open(member, lib.register, *sized(key), *sized(value), milliseconds("ttl", ttl))
+        self._registration = pool.open(member, lib.register, *sized(key), *sized(value), ttl_ms(ttl))
         self._registration.keep()
 
     def check(self) -> None:

@@ -8,7 +8,20 @@ from ._handles import Pool, checked
 from ._library import END, NOT_FOUND, Option, lib
 from ._signals import wait_for
 from ._txn import Transaction
-from ._values import Data, Fences, Item, Options, Settings, c_string, encode, integer, item_at, sized, ttl_ms, unsigned
+from ._values import (
+    Data,
+    Fences,
+    Item,
+    Options,
+    Settings,
+    c_string,
+    encode,
+    integer,
+    item_at,
+    optional_ttl_ms,
+    sized,
+    unsigned,
+)
 
 
 def _bound(data: Data | None) -> bytes | None:
@@ -58,7 +71,7 @@ class Keys:
         version = c_uint64()
         settings = {
             Option.IF_VERSION: unsigned("if_version", if_version),
-            Option.TTL_MS: ttl_ms(ttl),
+            Option.TTL_MS: optional_ttl_ms(ttl),
             Option.LEASE: unsigned("lease", lease),
         }
         with Options(settings, self._fences) as options:
@@ -75,7 +88,7 @@ class Keys:
     def add(self, key: Data, amount: int = 1, *, ttl: float | None = None) -> int:
         """Adds to a decimal integer, and returns the sum. An absent key counts as 0."""
         total = c_int64()
-        with Options({Option.TTL_MS: ttl_ms(ttl)}, self._fences) as options:
+        with Options({Option.TTL_MS: optional_ttl_ms(ttl)}, self._fences) as options:
             self._pool.call(lib.add, *sized(key), integer("amount", amount, -(2**63)), options, byref(total))
         return total.value
 

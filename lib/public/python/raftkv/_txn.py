@@ -9,7 +9,19 @@ from typing import Self
 from ._errors import CompactedError
 from ._handles import Pool
 from ._library import COMPACTED, NOT_FOUND, OK, Option, lib
-from ._values import Data, Fences, Item, Options, Settings, allocated, integer, item_at, sized, ttl_ms, unsigned
+from ._values import (
+    Data,
+    Fences,
+    Item,
+    Options,
+    Settings,
+    allocated,
+    integer,
+    item_at,
+    optional_ttl_ms,
+    sized,
+    unsigned,
+)
 
 
 class Result:
@@ -26,6 +38,9 @@ class Result:
         if self._items is None:
             raise CompactedError("the transaction has run, but the cluster no longer had its items for a retry")
         return self._items
+
+    def __bool__(self) -> bool:
+        return self.succeeded
 
     def __repr__(self) -> str:
         return f"Result(succeeded={self.succeeded}, version={self.version}, items={self._items})"
@@ -76,7 +91,7 @@ class Transaction:
         return self._add(lib.txn_get, *sized(key))
 
     def put(self, key: Data, value: Data, *, ttl: float | None = None, lease: int | None = None) -> Self:
-        settings = {Option.TTL_MS: ttl_ms(ttl), Option.LEASE: unsigned("lease", lease)}
+        settings = {Option.TTL_MS: optional_ttl_ms(ttl), Option.LEASE: unsigned("lease", lease)}
         self._writes = True
         self._steps.append(functools.partial(_put, sized(key), sized(value), settings))
         return self

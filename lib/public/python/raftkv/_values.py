@@ -14,6 +14,8 @@ Data: TypeAlias = str | bytes | bytearray | memoryview
 Fences: TypeAlias = Sequence[tuple[bytes, int]]
 Settings: TypeAlias = Mapping[Option, int | bytes | None]
 
+TTL_MAX_SECONDS = 30 * 24 * 3600
+
 
 class Item(NamedTuple):
     """A key with its value. A number that the item does not have is 0."""
@@ -72,8 +74,15 @@ def milliseconds(what: str, seconds: float) -> int:
     return math.ceil(round(min(seconds * 1000, FOREVER), 6))
 
 
-def ttl_ms(seconds: float | None) -> int | None:
-    return None if seconds is None else milliseconds("ttl", seconds)
+def ttl_ms(seconds: float) -> int:
+    """The library would state the range in milliseconds."""
+    if not 1 <= seconds <= TTL_MAX_SECONDS:
+        raise InvalidError(f"ttl must be from 1 to {TTL_MAX_SECONDS} seconds")
+    return milliseconds("ttl", seconds)
+
+
+def optional_ttl_ms(seconds: float | None) -> int | None:
+    return None if seconds is None else ttl_ms(seconds)
 
 
 def wait_ms(what: str, seconds: float | None) -> int:
