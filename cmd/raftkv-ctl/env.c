@@ -39,6 +39,7 @@ static const char *const unsafe_names[] = {
 /* clang-format on */
 
 static struct opt_each allowed_names;
+static bool allow_empty;
 
 static const struct opt env_options[] = {
     PREFIX_OPTION,
@@ -48,6 +49,12 @@ static const struct opt env_options[] = {
         .value = &allowed_names,
         .argument = "VARIABLE",
         .help = "let a key set this variable although it can run code; repeatable",
+    },
+    {
+        .name = "allow-empty",
+        .type = OPT_FLAG,
+        .value = &allow_empty,
+        .help = "run CMD even if no key begins with PREFIX",
     },
 };
 
@@ -170,8 +177,11 @@ static int run_env(struct ctl *c, int argc, const char *const *argv)
         buf_release(&v.text);
         return status;
     }
-    if (v.count == 0)
-        ctl_note("env: no key begins with %s", shown_key(prefix, shown));
+    if (v.count == 0 && !allow_empty) {
+        ctl_note("env: no key begins with %s; to run the command anyway, give --allow-empty",
+                 shown_key(prefix, shown));
+        return EXIT_NOT_FOUND;
+    }
     child_export(c);
     environ = merged_environment(&v);
     child_become(argv + own);

@@ -225,7 +225,8 @@ serve() { # VALUE [OPTION…]
     run -0 sh -c 'echo $$; exec raftkv-ctl env e/ -- sh -c "echo \$\$"'
     assert_equal "${lines[0]}" "${lines[1]}"
     run -127 ctl env e/ -- ./absent
-    run -0 ctl env none/ -- true
+    ctl env none/ --allow-empty -- true
+    run -1 ctl env none/ -- touch ran
     assert_output --partial 'no key begins with "none/"'
     run -2 ctl env '' -- touch ran
     run -2 ctl env e/ touch ran
