@@ -180,6 +180,25 @@ refused() { # FILE CONTENTS MESSAGE [OPTION…]
     assert_equal "$(keys p/)" '{"p/gone":"2","p/new":"1"}'
 }
 
+@test "a large sync prints the way back before it writes" {
+    raftkv-ctl put p/K1 old
+    seq -f 'K%g=v' 1100 >many.env
+    run -0 --separate-stderr raftkv-ctl sync many.env p/ --yes
+    assert_regex "${stderr_lines[0]}" 'if it is interrupted'
+    assert_regex "${stderr_lines[1]}" ' revert --to [0-9]+ --prefix p/$'
+    eval "${stderr_lines[1]}"
+    assert_equal "$(keys p/)" '{"p/K1":"old"}'
+}
+
+@test "a sync that skips a link is incomplete" {
+    save in/a 1
+    ln -s a in/link
+    run -3 raftkv-ctl sync in p/
+    assert_output --partial '"link" is skipped'
+    assert_equal "$(keys p/)" '{"p/a":"1"}'
+    run -3 raftkv-ctl sync in p/ --dry-run
+}
+
 @test "keys that cannot be files are left out of a folder, and survive its sync" {
     for key in p/ p/../escape p//abs p/.git/hook p/a p/a/b p/dir/ "p/$(printf %0256d 0)" $'p/new\nline' p/linked/x; do
         raftkv-ctl put "$key" v

@@ -118,7 +118,9 @@ static int run_sync(struct ctl *c, int argc, const char *const *argv)
     if (check_arguments(c, argv[argc - 1]) != EXIT_DONE)
         return EXIT_USAGE;
     const int code = source_read(c, &source, &err);
-    const int status = code == 0 ? reversal_run(c, &r) : ctl_failed(c, code, &err, nullptr);
+    int status = code == 0 ? reversal_run(c, &r) : ctl_failed(c, code, &err, nullptr);
+    if (status == EXIT_DONE && source.skipped.count > 0)
+        status = EXIT_INCOMPLETE;
     source_release(&source);
     return status;
 }

@@ -86,3 +86,22 @@ void receipt_print(struct ctl *c, const struct receipt *r)
         shell_command_add(r->prefix);
     fputs(r->has_leases ? " --with-leases\n" : "\n", stderr);
 }
+
+/* A version does not depend on this machine's clock, but belongs to one shard. */
+void receipt_print_return(struct ctl *c, struct slice prefix)
+{
+    char text[HISTORY_POINT_TEXT_BYTES];
+    struct receipt r;
+    struct err err;
+    receipt_init(&r);
+    receipt_add_key(&r, prefix);
+    const bool by_version =
+        selection_probe(c, &(struct selection){.name = prefix}, 0, &r.first, nullptr, &err) == 0 &&
+        probe_prefix(c, &r) == 0;
+    shell_command_begin();
+    shell_command_add_connection();
+    fprintf(stderr, " revert --to %s --prefix",
+            history_point_text(by_version ? r.first : HISTORY_POINT_TIME | (r.began_ms - 1), text));
+    shell_command_add(r.prefix);
+    fputc('\n', stderr);
+}
