@@ -19,6 +19,8 @@ enum {
 constexpr double FALSE_ALARMS = 0.02;
 /* Loads differ if the shares of their operations that find no key are this far apart. */
 constexpr double ABSENT_APART = 0.25;
+/* A result does not pass if it is typically worse by this factor than every run of the baseline. */
+constexpr double FAR_WORSE = 2;
 
 const char *compare_verdict_words(enum compare_verdict v)
 {
@@ -196,6 +198,13 @@ static double worse_by(enum series_figure f, double base, double value)
     return (f == SERIES_RATE ? -100 : 100) * (value - base) / base;
 }
 
+/* A regression that strikes only some runs widens the noise, and would hide in it. */
+static bool is_far_worse(const struct noise *a, const struct noise *b, enum series_figure f)
+{
+    const double typical = exp(b->logarithmic.mean);
+    return f == SERIES_RATE ? FAR_WORSE * typical < a->min : typical > FAR_WORSE * a->max;
+}
+
 /* `alarm` is the probability below which a difference is not chance. */
 static enum compare_verdict weigh(const struct noise *a, const struct noise *b,
                                   enum series_figure f, double limit, double alarm)
@@ -206,7 +215,8 @@ static enum compare_verdict weigh(const struct noise *a, const struct noise *b,
         bool agree = (b->plain.mean > a->plain.mean) == (b->logarithmic.mean > a->logarithmic.mean);
         double least = f == SERIES_RATE ? worse_by(f, a->min, b->max) : worse_by(f, a->max, b->min);
         if (!agree || noise_chance(a, b) > alarm)
-            return least > limit ? COMPARE_UNSURE : COMPARE_NOISE;
+            return least > limit || (worse > limit && is_far_worse(a, b, f)) ? COMPARE_UNSURE
+                                                                             : COMPARE_NOISE;
     }
     return worse > limit ? COMPARE_WORSE : worse < -limit ? COMPARE_BETTER : COMPARE_TOLERATED;
 }
@@ -279,8 +289,7 @@ static void find_gravest(struct compare *c, const struct compare_row *row, unsig
         find(c, COMPARE_FAILED, "worse by %.1f %%: %s%s", worst, name, place);
     else if (gravest == COMPARE_UNSURE)
         find(c, COMPARE_INCONCLUSIVE,
-             "inconclusive%s: %s is worse in every run, which may be chance; raise --repeat", place,
-             name);
+             "inconclusive%s: %s is worse, which may be chance; raise --repeat", place, name);
     else if (gravest <= COMPARE_FEW && !row->points[0]->flaw && !row->points[s]->flaw)
         find(c, COMPARE_INCONCLUSIVE, "inconclusive%s: no statistic can be judged", place);
 }

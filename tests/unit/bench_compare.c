@@ -121,6 +121,7 @@ static void repeated_runs_are_judged_by_their_spread(void)
     const struct run calm[] = {{.rate = 990}, {.rate = 1000}, {.rate = 1010}},
                      slow[] = {{.rate = 790}, {.rate = 800}, {.rate = 810}},
                      wild[] = {{.rate = 500}, {.rate = 800}, {.rate = 1100}},
+                     stalls[] = {{.rate = 1000}, {.rate = 100}, {.rate = 100}},
                      loads[] = {{.clients = 8}, {.clients = 4}};
     expect(series_of("a", calm, 3), series_of("b", slow, 3), COMPARE_FAILED,
            "1000/s ±  1 %     800/s ±  1 %    -20.0 % worse\n");
@@ -128,6 +129,8 @@ static void repeated_runs_are_judged_by_their_spread(void)
     expect(series_of("a", calm, 3), series_of("b", wild, 3), COMPARE_PASSED,
            "-20.0 % within the noise\n");
     expect(series_of("a", calm, 2), series_of("b", wild, 2), COMPARE_INCONCLUSIVE,
+           "raise --repeat");
+    expect(series_of("a", calm, 3), series_of("b", stalls, 3), COMPARE_INCONCLUSIVE,
            "raise --repeat");
     expect(series_of("a", loads, 2), series_of("b", calm, 3), COMPARE_INCONCLUSIVE,
            "inconclusive at 8 clients: b lacks this load\n");
