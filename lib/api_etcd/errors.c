@@ -153,6 +153,8 @@ static enum etcd_error auth_error_of(const struct etcd_exchange *x, const struct
 {
     if (e->outcome == OUTCOME_UNKNOWN || server_shuts_out(x->api->server, &x->caller))
         return ETCD_ERRORS;
+    if (e->auth_refusal == AUTH_NO_ADMIN && x->method->variant != AUTH_ENABLE)
+        return ETCD_INVALID_AUTH_CHANGE; /* etcd's answer to the removal of root */
     for (size_t i = 0; i < sizeof(refusals) / sizeof(refusals[0]); i++)
         if (refusals[i].refusal == e->auth_refusal)
             return refusals[i].error;

@@ -70,7 +70,9 @@ enum {
     /* A tick ends locks and waiters before other leases; see lease/lease.c. */                    \
     X(URGENT_DEADLINES, 7)                                                                         \
     /* One entry keeps the places of many waiters; see lease/places.h. */                          \
-    X(SHARED_PLACES, 7)
+    X(SHARED_PLACES, 7)                                                                            \
+    /* A change that would lock out the administrators is refused; see auth_locks_out. */          \
+    X(LOCKOUT_REFUSED, 7)
 
 enum format_feature {
 #define FEATURE_ENUM_(id, format) FEATURE_##id,

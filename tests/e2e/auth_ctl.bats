@@ -252,32 +252,32 @@ who() { "$@" -o json auth status | field .user; }
 @test "users, roles and tokens are managed" {
     local name='ann/é ?%' token
     prints added admin user add "$name" --password-file - <<<'first one'
-    prints added admin role add ..
-    prints granted admin user grant "$name" ..
-    prints granted admin role grant .. read $'a\xff\n'
-    prints granted admin role grant .. write --key k
-    prints granted admin role grant .. readwrite --start m --end p
-    prints granted admin role grant .. read --start x
-    prints granted admin role grant .. write --all
-    run admin role show ..
+    prints added admin role add ...
+    prints granted admin user grant "$name" ...
+    prints granted admin role grant ... read $'a\xff\n'
+    prints granted admin role grant ... write --key k
+    prints granted admin role grant ... readwrite --start m --end p
+    prints granted admin role grant ... read --start x
+    prints granted admin role grant ... write --all
+    run admin role show ...
     assert_line 'write      all'
     assert_line 'read       prefix "a\xff\n"'
     assert_line 'write      key "k"'
     assert_line 'readwrite  start "m", end "p"'
     assert_line 'read       start "x"'
-    prints revoked admin role revoke .. write --all
-    admin role list | grep -E '^\.\. +4$'
-    admin user list | grep -F "$name" | grep -E ' yes +\.\.$'
+    prints revoked admin role revoke ... write --all
+    admin role list | grep -E '^\.\.\. +4$'
+    admin user list | grep -F "$name" | grep -E ' yes +\.\.\.$'
     RAFTKV_PASSWORD='first one' raftkv-ctl --user "$name" auth status | grep -Fx 'write      key "k"'
     prints changed admin user password "$name" --no-password
-    admin -o json user show "$name" | jq -e '.password == false and .roles == [".."]'
+    admin -o json user show "$name" | jq -e '.password == false and .roles == ["..."]'
 
     token=$(admin token create "$name" --ttl 1h)
     admin -o json token list "$name" | jq -e '.tokens | length == 1 and .[0].expires - .[0].created == 3600000'
     RAFTKV_TOKEN=$token raftkv-ctl token list "$name" | grep -E "^$(cut -d _ -f 2 <<<"$token") .*Z  20.*Z  no$"
-    prints revoked admin user revoke "$name" ..
+    prints revoked admin user revoke "$name" ...
     RAFTKV_TOKEN=$token fails 6 role raftkv-ctl put k v
-    run -0 --separate-stderr admin role remove ..
+    run -0 --separate-stderr admin role remove ...
     assert_output removed
     run -0 --separate-stderr admin user remove "$name"
     assert_output removed

@@ -67,7 +67,7 @@ def ann():
 def drafts(admin):
     """Typed text outlasts a login and a loss of rights, but no other user gets it."""
     def end_login():
-        script("call('DELETE', `tokens/${session.token.split('_')[1]}`)")
+        script("call('DELETE', `tokens/${session.token.split('_')[1]}`).catch(() => {})")  # The page may leave first.
         sees("#login-note", "The login has ended.*kept for your next login")
         assert texts("#value", "value") == [""]
 
@@ -114,10 +114,7 @@ def administration():
     pictures("role")
 
     enter("#new-user", ".." + Keys.ENTER)
-    sees("#subject", r"^User \.\.$")
-    press("Remove user")
-    agree()
-    sees("#managed", "cannot address")
+    sees("#added", "^Not done.*could not address it")
     for user in "gone", name:
         enter("#new-user", user + Keys.ENTER)
         sees("#subject", f"^User {user}$")

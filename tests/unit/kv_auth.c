@@ -193,6 +193,32 @@ static void test_story(int where)
     end();
 }
 
+/* A log of an earlier format may contain such changes, and must replay as it did. */
+static void test_lockout(uint8_t format, int want)
+{
+    struct auth_change token = {AUTH_TOKEN_ADD, USER("admin"), .secret = HASH, .number = 500};
+    begin(KV_AS_IS);
+    kv_rig_apply(&rig, (struct command){.op = COMMAND_UPGRADE, .format = format});
+    const uint64_t admin = make((struct auth_change){AUTH_ENABLE, .secret = HASH});
+    const uint64_t expired = make(token);
+    token.number = 5000;
+    const uint64_t first = make(token), second = make(token);
+    wall_ms += 1000;
+    struct auth_change revoke = {AUTH_TOKEN_REVOKE, .number = admin};
+    is_i64(change_as((struct identity){admin, 0}, revoke), 0,
+           "an administrator with a certificate can revoke the last lasting token");
+    revoke.number = first;
+    is_i64(change_as((struct identity){admin, second}, revoke), 0, "an expiring token is replaced");
+    revoke.number = second;
+    is_i64(change_as((struct identity){admin, second}, revoke), want,
+           "a token that has expired is no way in, from format 7");
+    revoke.number = expired;
+    is_i64(change_as(member, revoke), 0, "and can be revoked");
+    is_i64(change_as(member, (struct auth_change){AUTH_USER_REMOVE, USER("admin")}), want,
+           "the last administrator stays, from format 7");
+    end();
+}
+
 static void test_flaws(void)
 {
     static uint8_t long_text[AUTH_BOUND_BYTES + 1];
@@ -507,6 +533,8 @@ int main(void)
 {
     for (int where = 0; where < KV_MODES; where++)
         test_story(where);
+    test_lockout(STATE_FORMAT_6, 0);
+    test_lockout(STATE_FORMAT_7, AUTH_NO_ADMIN);
     test_flaws();
     test_limits();
     test_logins();

@@ -178,6 +178,13 @@ int auth_change_append(struct buf *steps, const struct auth_change *c);
 bool auth_change_of(struct slice steps, struct auth_change *c);
 /* Returns whether the command can change what some caller may do. A login does not. */
 bool auth_command_changes_rights(const struct command *c);
+/* Returns whether a valid change by `who` would leave no administrator, or take from the administrators their last password or
+ * lasting token, or else their last token that has not expired at `wall_ms`. A certificate with which the change is made counts
+ * like a password. The result is false while authentication is disabled, and unless auth_may_lock_out is true. */
+bool auth_locks_out(const struct auth *a, struct identity who, const struct auth_change *c,
+                    uint64_t wall_ms);
+bool auth_may_lock_out(const struct auth_change *c);
+bool auth_has_administrator(const struct auth *a);
 
 /* A change that is refused has the status ERR_PRECONDITION_FAILED, and one of these reasons. */
 enum auth_refusal {
@@ -189,7 +196,7 @@ enum auth_refusal {
     AUTH_ROLE_NOT_GRANTED = 6,
     AUTH_RIGHT_NOT_GRANTED = 7,
     AUTH_BUILT_IN = 8,        /* the role cannot be removed, and its rights cannot be changed */
-    AUTH_NO_ADMIN = 9,        /* AUTH_ENABLE: no user has the role admin */
+    AUTH_NO_ADMIN = 9,        /* AUTH_ENABLE: no user has the role admin; or auth_locks_out */
     AUTH_IS_ENABLED = 10,     /* AUTH_ENABLE with a secret */
     AUTH_PASSWORD_STALE = 11, /* AUTH_LOGIN */
     AUTH_TOO_MANY = 12,       /* one of the limits above has been reached */

@@ -298,21 +298,12 @@ static enum auth_refusal change_right(struct run *r)
 
 /* ---- the switch ---- */
 
-static bool has_administrator(const struct auth *a)
-{
-    for (const struct auth_user *u = nullptr; (u = auth_next_user(a, u)) != nullptr;)
-        for (uint32_t i = 0; i < u->role_count; i++)
-            if (u->roles[i] == AUTH_ROLE_ADMIN)
-                return true;
-    return false;
-}
-
 static enum auth_refusal enable(struct run *r)
 {
     const struct slice name = slice_str(AUTH_ADMIN_NAME);
     r->enabled = true;
     if (r->change->secret.len == 0)
-        return r->auth->enabled || has_administrator(r->auth) ? 0 : AUTH_NO_ADMIN;
+        return r->auth->enabled || auth_has_administrator(r->auth) ? 0 : AUTH_NO_ADMIN;
     if (r->auth->enabled)
         return AUTH_IS_ENABLED;
     r->user = auth_user_named(r->auth, name);
@@ -366,6 +357,8 @@ enum auth_refusal auth_run(struct draft *d, const struct auth_change *c)
         return AUTH_BUILT_IN;
     if ((needs & GROWS) && exceeds(&r, FULL_BYTES))
         return AUTH_TOO_MANY;
+    if (state_has(&d->header, FEATURE_LOCKOUT_REFUSED) && auth_locks_out(a, d->who, c, d->wall_ms))
+        return AUTH_NO_ADMIN;
     enum auth_refusal refusal = actions[c->action].run(&r);
     const uint64_t enabled = r.enabled;
     if (c->action != AUTH_LOGIN)

@@ -4,7 +4,8 @@
  *     a read:     catch up --> answer from this node's copy
  *     a change:   check --+--------------------------------+--> an inner API_COMMAND --> answer
  *                         +--> hash the password ----------+
- *                         '--> catch up, ask the members --'  (to enable authentication)
+ *                         +--> catch up, ask the members --+  (to enable authentication)
+ *                         '--> catch up, rule out lockout -'  (in format 6, whose state machine does not)
  *
  * The node that has the client makes the secret, so only its hash reaches other members and the log. A
  * change has no session, because a repetition would carry another secret.
@@ -13,6 +14,7 @@
 #include <string.h>
 
 #include "lib/base/check.h"
+#include "lib/base/clock.h"
 #include "lib/base/hash.h"
 #include "lib/base/mem.h"
 #include "lib/base/secret.h"
@@ -50,6 +52,23 @@ static_assert(AUTH_USERS_MAX == 10000 && AUTH_ROLES_MAX == 10000 && AUTH_USER_RO
 
 #define NAME(slice) (int)(slice).len, (const char *)(slice).data
 
+static int explain_lockout(const struct auth_change *c, struct err *err)
+{
+    switch (c->action) {
+    case AUTH_ENABLE: return err_set(err, ERR_CONFLICT, "not enabled: no user has the role admin");
+    case AUTH_USER_REMOVE:
+    case AUTH_USER_REVOKE:
+        return err_set(err, ERR_CONFLICT,
+                       "that would lock out the last administrator, '%.*s'; first give the role "
+                       "admin to another user who has a password or a token that does not expire",
+                       NAME(c->user));
+    default:
+        return err_set(err, ERR_CONFLICT,
+                       "that would lock out the last administrator; first give an administrator "
+                       "a password or another token that does not expire");
+    }
+}
+
 static int explain(const struct auth_change *c, enum auth_refusal refusal, struct err *err)
 {
     switch (refusal) {
@@ -71,8 +90,7 @@ static int explain(const struct auth_change *c, enum auth_refusal refusal, struc
         return err_set(err, ERR_CONFLICT,
                        "the role '%.*s' is built in, so it cannot be changed or removed",
                        NAME(c->role));
-    case AUTH_NO_ADMIN:
-        return err_set(err, ERR_CONFLICT, "not enabled: no user has the role admin");
+    case AUTH_NO_ADMIN: return explain_lockout(c, err);
     case AUTH_IS_ENABLED: return err_set(err, ERR_CONFLICT, "authentication is already enabled");
     case AUTH_PASSWORD_STALE:
         return err_set(err, ERR_UNAUTHENTICATED, "the password has been changed during the login");
@@ -295,23 +313,39 @@ static void members_asked(void *argument, const struct err *obstacle)
         propose(argument);
 }
 
-/* This node now knows the present members. */
-static void enabler_caught_up(void *server, struct api_call *inner, struct api_response *barrier)
+static void refuse_lockout(struct change_call *c)
+{
+    struct api_error e;
+    describe(c->inner.outer, &c->change, AUTH_NO_ADMIN, &e);
+    change_end(c, &(struct api_response){.error = &e});
+}
+
+/* This node now knows the present members and users. */
+static void change_caught_up(void *server, struct api_call *inner, struct api_response *barrier)
 {
     const struct server *s = server;
+    const struct auth *auth = member_auth(s->member);
     struct change_call *c = (struct change_call *)inner;
     struct err err;
     if (barrier->error) {
         err_caused(&err, barrier->error->code, barrier->error->cause, "%s",
                    barrier->error->message);
         change_refuse(c, &err);
-    } else if (auth_enabled(member_auth(s->member))) {
+    } else if (auth_locks_out(auth, inner->request.caller.who, &c->change, clock_wall_ms())) {
+        refuse_lockout(c);
+    } else if (c->change.action != AUTH_ENABLE || auth_enabled(auth)) {
         propose(c);
     } else if (shards_judge_authentication(s, &err) != 0) {
         change_refuse(c, &err);
     } else {
         member_check_tls(s->member, inner->request.timeout_ms, members_asked, c);
     }
+}
+
+/* Browsers and most HTTP libraries resolve these names in a path, even if they are percent-encoded. */
+static bool is_dot_segment(struct slice name)
+{
+    return slice_compare(name, slice_str(".")) == 0 || slice_compare(name, slice_str("..")) == 0;
 }
 
 static const char *request_flaw(const struct server *s, const struct api_request *q,
@@ -325,6 +359,10 @@ static const char *request_flaw(const struct server *s, const struct api_request
         return "a name must be valid UTF-8";
     if (has_token(c->user) || has_token(c->role))
         return TOKEN_AS_NAME;
+    const bool as_etcd = q->etcd_limits && server_replaces_etcd(s);
+    if (!as_etcd && ((c->action == AUTH_USER_ADD && is_dot_segment(c->user)) ||
+                     (c->action == AUTH_ROLE_ADD && is_dot_segment(c->role))))
+        return "a name must not be '.' or '..', because a URL could not address it";
     if (c->action == AUTH_LOGIN && q->caller.credentials.proof != API_PASSWORD && !q->caller.shard)
         return "a login needs a user name and a password";
     bool sets_password = c->action == AUTH_USER_ADD || c->action == AUTH_USER_PASSWORD;
@@ -344,7 +382,7 @@ void auth_change_serve(struct server *s, struct api_call *call)
     enum auth_action action = q->auth_change.change.action;
     struct change_call *c = mem_zalloc(sizeof(*c));
     struct err err;
-    inner_call_init(&c->inner, s, call, API_ADMIT, enabler_caught_up);
+    inner_call_init(&c->inner, s, call, API_ADMIT, change_caught_up);
     c->inner.call.request.redirect = false;
     c->change = q->auth_change.change;
     /* Only etcd's API lets a client bring the hash of a password, which then replaces it. */
@@ -365,13 +403,14 @@ void auth_change_serve(struct server *s, struct api_call *call)
     if (flaw) {
         err_set(&err, ERR_BAD_REQUEST, "%s", flaw);
         change_refuse(c, &err);
-    } else if (action == AUTH_ENABLE) {
-        kv_read_barrier(s, &c->inner.call);
     } else if ((action == AUTH_USER_ADD || action == AUTH_USER_PASSWORD) &&
                q->auth_change.password.data) {
         int code = passwords_hash(s->passwords, q->auth_change.password, hashed, c);
         if (code != ERR_AGAIN)
             hashed(c, code, nullptr);
+    } else if (action == AUTH_ENABLE || (auth_may_lock_out(&c->change) &&
+                                         !format_has(server_format(s), FEATURE_LOCKOUT_REFUSED))) {
+        kv_read_barrier(s, &c->inner.call);
     } else {
         propose(c);
     }

@@ -225,6 +225,33 @@ static enum auth_refusal refusal_of_role(const struct sim_rules *now,
                : 0;
 }
 
+/* Returns 0 if there is no administrator after the change, 2 if one is known to get in, and otherwise 1. The model's tokens do
+ * not expire. */
+static int standing_after(const struct sim *s, const struct sim_rules *now,
+                          const struct sim_auth_change *c)
+{
+    const struct identity who = s->model.entry.who;
+    const struct sim_auth *all = &s->model.auth;
+    const bool demotes =
+        c->action == AUTH_USER_REMOVE || (c->action == AUTH_USER_REVOKE && c->role == 0);
+    const bool clears = c->action == AUTH_USER_PASSWORD && !c->secret;
+    int standing = 0;
+    for (uint32_t i = 0; i < SIM_USERS; i++) {
+        const struct sim_user *u = &now->users[i];
+        if (!(u->roles & ADMIN_ROLE) || (demotes && i == c->user))
+            continue;
+        standing = 1;
+        if ((u->password != 0 && !(clears && i == c->user)) || who.user == AUTH_MEMBER ||
+            (who.user == u->id && who.credential == 0))
+            return 2;
+        for (const struct sim_token *t = all->tokens; t < all->tokens + all->token_count; t++)
+            if (t->user == u->id && !t->login && sim_token_lives(t, now) &&
+                !(c->action == AUTH_TOKEN_REVOKE && t->id == c->token))
+                return 2;
+    }
+    return standing;
+}
+
 static enum auth_refusal refusal_of(const struct sim *s, const struct sim_rules *now,
                                     const struct sim_auth_change *c)
 {
@@ -234,6 +261,9 @@ static enum auth_refusal refusal_of(const struct sim *s, const struct sim_rules 
         has_admin |= (u->roles & ADMIN_ROLE) != 0;
         by_password |= u->id == who.user && u->password != 0 && u->password == who.credential;
     }
+    if (now->enabled && s->model.now.header.format >= STATE_FORMAT_7 &&
+        standing_after(s, now, c) < standing_after(s, now, &(struct sim_auth_change){}))
+        return AUTH_NO_ADMIN;
     switch (c->action) {
     case AUTH_ENABLE:
         if (c->secret)
