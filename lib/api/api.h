@@ -278,8 +278,9 @@ struct api_request {
             uint64_t offset;
         } backup;
         struct log_query log;
-        const struct api_fault *fault; /* for API_FAULT_ADD */
-        uint64_t fault_id;             /* for API_FAULT_REMOVE */
+        const struct api_clients *clients; /* for API_BUNDLE, in the order of its writes */
+        const struct api_fault *fault;     /* for API_FAULT_ADD */
+        uint64_t fault_id;                 /* for API_FAULT_REMOVE */
     };
 };
 

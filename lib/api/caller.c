@@ -5,6 +5,7 @@
 #include <string.h>
 #include <strings.h>
 
+#include "lib/base/check.h"
 #include "lib/base/hash.h"
 #include "lib/base/secret.h"
 
@@ -77,4 +78,26 @@ const char *api_address_text(const uint8_t address[16], char out[API_ADDRESS_BYT
     if (memcmp(address, mapped, sizeof(mapped)) == 0)
         return inet_ntop(AF_INET, address + sizeof(mapped), out, API_ADDRESS_BYTES);
     return inet_ntop(AF_INET6, address, out, API_ADDRESS_BYTES);
+}
+
+const uint8_t *api_client_of(const struct api_caller *c)
+{
+    return c->member || c->shard || c->for_shard ? c->client : c->address;
+}
+
+const char *api_clients_text(const uint8_t *addresses, size_t count,
+                             char out[API_CLIENTS_TEXT_BYTES])
+{
+    ASSERT(count <= API_CLIENTS_MAX);
+    base64_encode(out, addresses, count * 16);
+    out[base64_encoded_len(count * 16)] = '\0';
+    return out;
+}
+
+void api_clients_read(const char *text, struct api_clients *out)
+{
+    size_t len = text ? strlen(text) : 0, bytes = 0;
+    const bool valid = len > 0 && len < API_CLIENTS_TEXT_BYTES &&
+                       base64_decode((uint8_t *)out->addresses, &bytes, text, len) == 0;
+    out->count = valid ? bytes / 16 : 0;
 }

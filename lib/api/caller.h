@@ -43,6 +43,7 @@ struct api_caller {
     bool holds_login; /* the call belongs to a stream that does; see server_hold_login */
     enum api_protocol protocol;
     uint8_t address[16]; /* of the connection's other end: IPv6, or IPv4 mapped to it */
+    uint8_t client[16];  /* that of the client for which a node has forwarded it; zeros: unknown */
     uint64_t connection; /* identifies the connection among those that are open; 0: unknown */
     /* A token or password takes precedence over a certificate; see server_visitor_credentials. */
     struct api_credentials credentials;
@@ -52,5 +53,20 @@ struct api_caller {
 /* Formats the address of a caller, and returns `out`. */
 enum { API_ADDRESS_BYTES = 46 };
 const char *api_address_text(const uint8_t address[16], char out[API_ADDRESS_BYTES]);
+/* Returns the address of the client that has made the request, at whichever node. It is all zeros if that is unknown. */
+const uint8_t *api_client_of(const struct api_caller *c);
+
+/* A forwarded request has this header, with the addresses of the clients of its writes, concatenated and in base64. They
+ * serve only for reports, so a header that is missing or malformed is no error. */
+#define API_CLIENTS_HEADER "RaftKV-Clients"
+enum { API_CLIENTS_MAX = 32, API_CLIENTS_TEXT_BYTES = (API_CLIENTS_MAX * 16 + 2) / 3 * 4 + 1 };
+struct api_clients {
+    size_t count;
+    uint8_t addresses[API_CLIENTS_MAX + 1][16]; /* the decoder needs the last one as spare room */
+};
+/* Returns `out`. */
+const char *api_clients_text(const uint8_t *addresses, size_t count,
+                             char out[API_CLIENTS_TEXT_BYTES]);
+void api_clients_read(const char *text, struct api_clients *out); /* `text` may be NULL */
 
 #endif

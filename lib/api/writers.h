@@ -8,8 +8,8 @@ enum writer_kind {
     WRITER_KEY,
     WRITER_PREFIX,
     WRITER_USER,
-    WRITER_CLIENT,    /* the address of a client of the leader */
-    WRITER_FORWARDER, /* the address of a node that has forwarded the writes of its clients */
+    WRITER_CLIENT, /* the address of a client of the leader */
+    WRITER_FORWARDER, /* the address of a node that has forwarded writes without naming their clients */
     WRITER_KINDS
 };
 enum writer_measure { WRITER_BYTES, WRITER_WRITES, WRITER_MEASURES };

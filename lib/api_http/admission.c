@@ -46,6 +46,10 @@ int admission_identify(const struct http_api *api, const struct http_request *r,
     if (user && !parse_identity(user, &caller->who))
         return err_set(err, ERR_BAD_REQUEST, "RaftKV-User must have the form USER:CREDENTIAL");
     if (forwarded) {
+        struct api_clients clients;
+        api_clients_read(http_request_header(r, API_CLIENTS_HEADER, nullptr), &clients);
+        if (clients.count == 1)
+            memcpy(caller->client, clients.addresses[0], sizeof(caller->client));
         caller->credentials.proof = user ? API_ASSERTED : API_NO_PROOF;
         return 0;
     }

@@ -45,6 +45,9 @@ int decode_command(struct http_exchange *x, struct slice, struct err *err)
 int decode_bundle(struct http_exchange *x, struct slice, struct err *err)
 {
     struct query_parameter timeout = {.name = "timeout"};
+    struct api_clients *clients = x->arguments = mem_alloc(sizeof(*clients));
+    api_clients_read(http_request_header(x->http, API_CLIENTS_HEADER, nullptr), clients);
+    x->call.request.clients = clients;
     x->call.request.value = x->http->body;
     int code = query_parse(x->http->query, &timeout, 1, err);
     code = code ? code : query_timeout(&timeout, &x->call.request.timeout_ms, err);

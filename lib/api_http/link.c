@@ -227,6 +227,7 @@ static void put_body(const struct api_request *q, struct buf *body)
 
 struct header_texts {
     char etag[DECIMAL_BYTES + 2], seq[DECIMAL_BYTES], since[DECIMAL_BYTES], user[ROUTE_USER_BYTES];
+    char clients[API_CLIENTS_TEXT_BYTES];
 };
 
 static void put_headers(const struct api_request *q, struct header_texts *texts,
@@ -234,6 +235,11 @@ static void put_headers(const struct api_request *q, struct header_texts *texts,
 {
     bool conditional = q->op == API_PUT || q->op == API_DELETE;
     *h++ = (struct link_header){"RaftKV-User", route_user(q->caller.who, texts->user)};
+    *h++ = (struct link_header){
+        API_CLIENTS_HEADER, q->op == API_BUNDLE
+                                ? api_clients_text((const uint8_t *)q->clients->addresses,
+                                                   q->clients->count, texts->clients)
+                                : api_clients_text(api_client_of(&q->caller), 1, texts->clients)};
     if (conditional && q->condition.kind == CONDITION_ABSENT)
         *h++ = (struct link_header){"If-None-Match", "*"};
     if (conditional && q->condition.kind == CONDITION_VERSION) {

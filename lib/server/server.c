@@ -190,6 +190,7 @@ void inner_call_init(struct inner_call *inner, struct server *s, struct api_call
         .finish = ended,
         .server = s};
     memcpy(inner->call.request.caller.address, q->caller.address, sizeof(q->caller.address));
+    memcpy(inner->call.request.caller.client, q->caller.client, sizeof(q->caller.client));
 }
 
 uint64_t value_limit(const struct server *s, const struct api_request *q)

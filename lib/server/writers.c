@@ -134,8 +134,11 @@ void writers_count(struct server *s, const struct api_request *q)
         return;
     if (c->who.user > 0)
         top_writers_add(t.top, WRITER_USER, slice_of(&c->who.user, sizeof(c->who.user)), t.amounts);
-    top_writers_add(t.top, c->member || c->shard || c->for_shard ? WRITER_FORWARDER : WRITER_CLIENT,
-                    slice_of(c->address, sizeof(c->address)), t.amounts);
+    static const uint8_t unknown[sizeof(c->client)] = {};
+    const uint8_t *client = api_client_of(c);
+    const bool is_known = memcmp(client, unknown, sizeof(unknown)) != 0;
+    top_writers_add(t.top, is_known ? WRITER_CLIENT : WRITER_FORWARDER,
+                    slice_of(is_known ? client : c->address, sizeof(c->address)), t.amounts);
 }
 
 /* ---- the report ---- */

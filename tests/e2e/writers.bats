@@ -31,11 +31,11 @@ flood() { # NODE KEY [CURL_ARGUMENT…]
     start_etcd_cluster 3
     find_roles
     put "$LEADER" plain 12345
-    put "$FOLLOWER" plain 12345
+    put "$FOLLOWER" plain 12345 --interface 127.0.0.2
     put "$LEADER" once v -H 'RaftKV-Client: c' -H 'RaftKV-Seq: 1'
     put "$LEADER" once v -H 'RaftKV-Client: c' -H 'RaftKV-Seq: 1'
     http PUT "$LEADER" /kv/plain -H 'If-None-Match: *' -d refused
-    http DELETE "$FOLLOWER" /kv/deleted
+    http DELETE "$FOLLOWER" '/kv/deleted?timings' --interface 127.0.0.3 # is forwarded alone
     http DELETE "$LEADER" '/kv?prefix=range/'
     post "$FOLLOWER" /batch '{"ops":[{"op":"put","key":"batch/a","value":"1"},{"op":"delete","key":"batch/b"}]}'
     post "$LEADER" /txn '{"if":[{"key":"plain","absent":true}],"then":[{"op":"delete","key":"then"}],
@@ -53,8 +53,9 @@ flood() { # NODE KEY [CURL_ARGUMENT…]
         has_row prefix batch/ 2 15
         has_row key 'then' 1
         has_row key /registry/pods/shop/web 2
-        has_row client 127.0.0.1 7
-        has_row forwarder 127.0.0.1 6
+        has_row client 127.0.0.1 11
+        has_row client 127.0.0.2 1
+        has_row client 127.0.0.3 1
     done
 
     wait_until "$E2E_WAIT_SECONDS" handed_over "$LEADER" "{\"to\":\"$FOLLOWER\"}"
@@ -146,13 +147,14 @@ flood() { # NODE KEY [CURL_ARGUMENT…]
     start_site b 1 --history-size 1MiB
     wait_ready a1 b1
     move b --start m
-    flood a1 noise
+    flood a1 noise --interface 127.0.0.2
     post a1 /txn '{"then":[{"op":"put","key":"other","value":"1"}]}'
     await history_is b1 .short
     http GET a1 /writers
     holds '.writes == 0'
     http GET b1 /writers
-    has_row forwarder 127.0.0.1 31
+    has_row client 127.0.0.2 30
+    has_row client 127.0.0.1 1
     run -0 at a doctor
     assert_line --regexp "^note: the history of the shard at $(url_of b1) reaches back only .*key \"noise\""
 }

@@ -68,6 +68,8 @@ static void prepare(struct served *b, struct served_write *w)
     q->caller.member = true;
     q->caller.protocol = outer->caller.protocol;
     memcpy(q->caller.address, outer->caller.address, sizeof(q->caller.address));
+    if (w->position < outer->clients->count)
+        memcpy(q->caller.client, outer->clients->addresses[w->position], sizeof(q->caller.client));
     q->caller.credentials.proof = q->caller.who.user > 0 ? API_ASSERTED : API_NO_PROOF;
     w->call.responder = &responder;
     w->bundle = b;

@@ -1,4 +1,6 @@
 /* The follower's side of bundles; see bundles_internal.h. */
+#include <string.h>
+
 #include "lib/base/mem.h"
 #include "lib/server/forward/bundle_codec.h"
 #include "lib/server/forward/bundles_internal.h"
@@ -25,6 +27,7 @@ struct bundle {
     raft_id leader;
     uint32_t longest_ms; /* of the writes' timeouts */
     struct buf body;
+    struct api_clients clients;
     unsigned count;
     struct server_attempt *writes[BUNDLE_WRITES];
 };
@@ -138,7 +141,7 @@ static struct bundle *bundle_for(struct bundles *all, const struct forward_item 
                                      .timeout_ms = UINT32_MAX,
                                      .ended = ended},
                          .all = all,
-                         .request.op = API_BUNDLE,
+                         .request = {.op = API_BUNDLE, .clients = &b->clients},
                          .kind = item->kind,
                          .need = need,
                          .class = class,
@@ -163,6 +166,9 @@ struct link_call *bundles_add(struct bundles *all, const struct forward_item *it
     }
     if (attempt->timeout_ms > b->longest_ms)
         b->longest_ms = attempt->timeout_ms;
+    static_assert((int)BUNDLE_WRITES <= (int)API_CLIENTS_MAX, "each write names its client");
+    memcpy(b->clients.addresses[b->clients.count++], api_client_of(&attempt->request->caller),
+           sizeof(b->clients.addresses[0]));
     b->writes[b->count++] = attempt;
     bundle_write_append(attempt->request, &b->body);
     return &b->attempt.call;

@@ -275,7 +275,8 @@ static void post(struct trip *t, const struct api_request *q, struct buf *body, 
     const struct member *me = h->server->member;
     struct shard_peer *peer = t->plan.to_leader ? nullptr : shards_peer(h, t->target);
     struct link_choice own = {.next = t->failures};
-    char cluster[HEX128_BYTES];
+    const uint8_t *client = api_client_of(&t->outer->request.caller);
+    char cluster[HEX128_BYTES], clients[API_CLIENTS_TEXT_BYTES];
     memcpy(t->url,
            link_choose(peer ? &peer->choice : &own, slice_str(t->urls), !member_tls_flaw(me)),
            sizeof(t->url));
@@ -285,6 +286,7 @@ static void post(struct trip *t, const struct api_request *q, struct buf *body, 
         .path = "/forward/shard",
         .cluster = hex128(t->target, cluster),
         .forwarded_by = member_id(me),
+        .headers = {{API_CLIENTS_HEADER, api_clients_text(client, 1, clients)}},
         .content_type = LINK_BINARY,
         .body_take = body,
         .timeout_ms = (uint32_t)(q->timeout_ms + q->wait_ms + REPLY_MARGIN_MS),

@@ -177,7 +177,7 @@ static void turn_due(void *queue)
 
 /* ---- entering the queue ---- */
 
-/* A node that is asked by another member does not know the client, so that member stands for all of its clients. The burden
+/* A member that forwards writes stands for all of its clients, whose connections only it knows. The burden
  * weighs a place in the queue and a byte by the parts of their bounds that they take. */
 static struct fair_item item_of(const struct kv_write *w, unsigned class)
 {
