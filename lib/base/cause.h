@@ -84,6 +84,9 @@
     X(UNSECURED, "unsecured")                                                                      \
     X(OPEN_STATUS, "open_status")                                                                  \
     X(MEMBERS_BY_HOST, "members_by_host")                                                          \
+    /* What a node says of the faults that were injected into it, apart from a pause. */           \
+    X(CUT_OFF, "cut_off")                                                                          \
+    X(FAULT_INJECTED, "fault_injected")                                                            \
     /* What a node says of its refusals because of a setting; see limit_hit.h. */                  \
     X(AT_LIMIT, "at_limit")                                                                        \
     X(LIMIT_MET, "limit_met")                                                                      \

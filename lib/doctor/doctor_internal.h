@@ -8,6 +8,7 @@
  *   doctor_sightings.c  which node answers at each endpoint and each member's URL
  *   doctor_nodes.c      the checks of each endpoint and each member
  *   doctor_copies.c     copies of a member, and nodes whose options list another cluster
+ *   doctor_faults.c     the faults that were injected into a node
  *   doctor_readiness.c  the checks in a node's /readyz, and their advice
  *   doctor_majority.c   the check whether only a recovery helps
  *   doctor_production.c the checklist for production
@@ -127,6 +128,12 @@ bool doctor_report_copy(struct doctor *d, const char *name,
                         const struct problem *p); /* of /readyz */
 bool doctor_explain_refusal(struct doctor *d, const struct sighting *s, const char *about);
 bool doctor_examine_copy(struct doctor *d, const struct sighting *s); /* at an endpoint */
+
+/* ---- doctor_faults.c; each returns whether it has reported that a fault stops or cuts off the node ---- */
+
+bool doctor_report_fault(struct doctor *d, const struct sighting *s, const char *about, int cause);
+/* Any other fault in the member's /readyz becomes a note. */
+bool doctor_examine_faults(struct doctor *d, uint32_t member, const struct problems *checks);
 
 /* ---- doctor_health.c ---- */
 

@@ -30,7 +30,7 @@ static void report_unanswered(struct doctor *d, const struct sighting *s, const 
         doctor_find(d, CAUSE_ACCESS_DENIED, about, why->text,
                     "this node runs, but could not be checked; if the others accept these "
                     "credentials, it may be cut off from them or belong to another cluster");
-    else if (!doctor_explain_refusal(d, s, about))
+    else if (!doctor_report_fault(d, s, about, why->cause) && !doctor_explain_refusal(d, s, about))
         doctor_find(d, CAUSE_NODE_SILENT, about, why->text, advice);
 }
 
@@ -111,6 +111,9 @@ static void examine_member(struct doctor *d, uint32_t member)
     doctor_report_warnings(d, member, &checks);
     if (!answers) {
         report_silent(d, member, &err);
+    } else if (doctor_examine_faults(d, member, &checks)) {
+        d->ready[member] = false;
+        d->told[member] |= TOPIC_ABSENT | TOPIC_UNHEARD;
     } else if (s->relayed && !s->node.ready) {
         doctor_find(d, CAUSE_ONLY_RELAYED, m->name,
                     "is not ready, and can be reached only through another member",

@@ -58,7 +58,6 @@ static const struct check_advice {
          TOPIC_ABSENT},
     [CAUSE_RUNS_ON_COPY] = {nullptr, TOPIC_ABSENT}, /* see doctor_copies.c */
     [CAUSE_DISPLACED] = {displaced_advice, TOPIC_ABSENT},
-    [CAUSE_PAUSED] = {stop_advice, TOPIC_UNHEARD},
     [CAUSE_STOPPING] = {stop_advice, TOPIC_UNHEARD},
     [CAUSE_STATES_DISPUTED] = {"start the members that are down. If that does not decide it, list "
                                "the differing keys with "

@@ -64,9 +64,11 @@ int member_admit(struct member *me, unsigned access, const struct api_caller *ca
                                         : "start the node with --enable-faults");
     }
     if (me->faults && !(access & API_WHILE_PAUSED) && faults_have(me->faults, API_FAULT_PAUSE))
-        return err_set(err, ERR_SHUTTING_DOWN, "%s is stopped by a fault", me->options.name);
+        return err_caused(err, ERR_SHUTTING_DOWN, CAUSE_PAUSED, "%s is stopped by a fault",
+                          me->options.name);
     if (me->faults && caller->member && faults_have(me->faults, API_FAULT_ISOLATE))
-        return err_set(err, ERR_NO_LEADER, "%s is cut off by a fault", me->options.name);
+        return err_caused(err, ERR_NO_LEADER, CAUSE_CUT_OFF, "%s is cut off by a fault",
+                          me->options.name);
     return 0;
 }
 
@@ -258,11 +260,29 @@ static void describe_checks(struct member *me, const struct health_verdict *v, s
     heal_describe(me, out);
 }
 
+static void describe_faults(const struct member *me, struct problems *out)
+{
+    struct buf kinds;
+    if (faults_count(me->faults) == 0)
+        return;
+    buf_init(&kinds, API_REPORT_BYTES);
+    for (enum api_fault_kind kind = 0; kind < API_FAULT_KINDS; kind++)
+        if (faults_have(me->faults, kind))
+            buf_printf(&kinds, "%s%s", kinds.len > 0 ? ", " : "", api_fault_kind_name(kind));
+    const bool isolated = faults_have(me->faults, API_FAULT_ISOLATE);
+    if (kinds.len > 0) /* a fault may have ended meanwhile, on another thread */
+        problems_add_check(out, PROBLEM_WARNING, isolated ? CAUSE_CUT_OFF : CAUSE_FAULT_INJECTED,
+                           "faults", "injected faults are active (%s)", (const char *)kinds.data);
+    buf_release(&kinds);
+}
+
 bool member_ready(struct member *me, struct problems *out)
 {
     struct health_verdict v = availability_judge(me, false);
-    if (out)
+    if (out) {
         describe_checks(me, &v, out);
+        describe_faults(me, out);
+    }
     return is_ready(me, &v);
 }
 

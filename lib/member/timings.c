@@ -256,7 +256,8 @@ static void probe_ended(void *peer, const struct http_result *result)
                              .leads = raft_state(raft_of(t)) == RAFT_LEADER,
                              .full = replica_link_is_full(t->member->replica, p->id, now_us)};
     const struct member_address *address = member_address_of(t->member, p->id);
-    const bool refused = result->code == 0 && (result->status == 401 || result->status == 403);
+    const bool refused = result->code == 0 &&
+                         (result->status == 401 || result->status == 403 || result->status == 503);
     if (address)
         peer_errors_tls(t->member, p->id, address->url, result);
     if (result->code == 0 && take_row(p, result, now_us) && !refused)

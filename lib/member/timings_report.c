@@ -194,15 +194,29 @@ bool timings_describe(const struct member *me, struct problems *problems)
 
 /* ---- the API ---- */
 
+/* Such a node need not wait for its probes to fail, and its rows of the other members are out of date. */
+static bool is_cut_off(const struct member *me)
+{
+    return member_paused(me) || (me->faults && faults_have(me->faults, API_FAULT_ISOLATE));
+}
+
+static const struct timing_row *present_row(const struct member *me, raft_id id)
+{
+    return id != me->id && is_cut_off(me) ? nullptr
+                                          : timing_row_of(replica_timings(me->replica), id);
+}
+
 static struct api_link_timings link_for_api(const struct member *me, raft_id from, raft_id to)
 {
     static const char *const states[LINK_STATES] = {
         [LINK_WORKS] = "ok", [LINK_DROPS_LARGE] = "drops_large", [LINK_DOWN] = "down"};
-    const struct timing_link link = timing_link_measured(replica_timings(me->replica), from, to);
+    const struct timing_link link =
+        is_cut_off(me) ? (struct timing_link){.state = LINK_DOWN}
+                       : timing_link_measured(replica_timings(me->replica), from, to);
     const bool works = link.state == LINK_WORKS;
     return (struct api_link_timings){
         .ends = {member_name_of(me, from), member_name_of(me, to)},
-        .state = compare_link(me, from, to).slow ? "slow" : states[link.state],
+        .state = works && compare_link(me, from, to).slow ? "slow" : states[link.state],
         .works = works,
         .round_trip_us = works && link.round_trip_us > 0 ? link.round_trip_us : UINT64_MAX};
 }
@@ -233,14 +247,13 @@ void member_timings(const struct member *me, struct api_timing_table *out)
     out->member_count = out->link_count = 0;
     if (!me->replica)
         return;
-    const struct timing_table *t = replica_timings(me->replica);
     const struct raft_configuration *c = members(me);
     for (uint32_t i = 0; i < c->count; i++) {
-        const struct timing_row *row = timing_row_of(t, c->members[i].id);
+        const struct timing_row *row = present_row(me, c->members[i].id);
         if (row)
             out->members[out->member_count++] = member_for_api(me, row);
         for (uint32_t k = i + 1; k < c->count; k++)
-            if (row || timing_row_of(t, c->members[k].id))
+            if (row || present_row(me, c->members[k].id))
                 out->links[out->link_count++] =
                     link_for_api(me, c->members[i].id, c->members[k].id);
     }

@@ -19,7 +19,7 @@ static const char pinned[] =
     "state_repairs_stopped,state_without_source,state_without_majority,log_damaged,repaired,"
     "repairs_stopped,members_replaced,certificate_not_yet_valid,certificate_expiring,"
     "certificate_expired,tls_reload_failed,dns_fails,tls_transition,tls_incomplete,unsecured,"
-    "open_status,members_by_host,at_limit,limit_met,"
+    "open_status,members_by_host,cut_off,fault_injected,at_limit,limit_met,"
     "member_silent,member_unresolved,member_repairing,member_disk_full,"
     "member_disk_slow,member_processor_slow,member_links_slow,member_lags,member_disk_hangs,"
     "member_flush_hangs,member_awaits_snapshot,member_no_space_for_snapshot,"
