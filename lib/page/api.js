@@ -56,6 +56,8 @@ class Failure extends Error {
 let partnered = false; // The node's latest response has named the other cluster of a mirror.
 let latestIndex = '0'; // The version that the node's latest response has named.
 
+let servingNode = ''; // The name in the latest response that had one.
+
 /** The header RaftKV-Page identifies the page behind a proxy (origin.c). */
 const pageHeaders = () => ({'RaftKV-Page': '1', ...session.token && {Authorization: `Bearer ${session.token}`}});
 
@@ -75,6 +77,7 @@ async function call(method, path, body, headers, timeoutMs = 8000) {
         const response = await fetch(API_ROOT + path, {method, signal: abort.signal, cache: 'no-store',
             body: body instanceof Uint8Array ? /** @type {Uint8Array<ArrayBuffer>} */ (body) : JSON.stringify(body),
             headers: {...pageHeaders(), ...headers, ...json && {'Content-Type': 'application/json'}}});
+        servingNode = response.headers.get('RaftKV-Node') || servingNode;
         error.message = `HTTP status ${response.status}`;
         partnered = response.headers.has('RaftKV-Partner');
         latestIndex = index = response.headers.get('RaftKV-Index') || latestIndex;

@@ -47,14 +47,14 @@ function showStory(moved) {
 
 /** @param {Member[]} members @param {number} at */
 function showHeadline(members, at) {
-    const self = selfNow(), others = membersNow().filter(m => m !== self);
+    const self = selfNow();
     const [style, text] = unanswered && cursor === LIVE
         ? ['bad', `${self.name}, which serves this page, has not answered since ${timeOfDay(recording.end)}.${
             here.view === 'cluster' ? ' Everything below shows that moment.' : ''}`]
         : recording.covers(at) ? headline(members, self, cursor === LIVE ? lastHealth : undefined)
             : ['warn', `The page has no recording of that time. Members and logs are shown as of ${timeOfDay(recording.frames[recording.frameIndex(at)].at)}.`];
     show('headline', el('span', {class: style}, text), cursor === LIVE && !unanswered && slowMembers(),
-        unanswered && others.length > 0 && [' Watch from', ...others.flatMap(m => [' ', linkTo(m)])]);
+        unanswered && offerOthers(self.name));
     show('where', `${recording.cluster ? `cluster ${recording.cluster.slice(0, 8)}, ` : ''}seen from ${self.name}`);
     showTitle(style !== 'good' && cursor === LIVE);
 }

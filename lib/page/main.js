@@ -22,6 +22,7 @@ async function poll() {
             loseRights({admin: false, read: [], write: []});
     });
     unanswered = !survey;
+    markAge('main', !unanswered);
     if (!survey)
         return;
     if (!recording.continuedBy(survey)) {
@@ -43,7 +44,9 @@ async function updateHeadline() {
     } else if (may.monitor) {
         pollStatus();
     } else {
-        show('headline', !session.caller && 'The cluster cannot tell your rights at present.');
+        show('headline', !session.caller ? 'The cluster cannot tell your rights at present.'
+            : Boolean($('main').dataset.old) && el('span', {class: 'bad'},
+                `${servingNode}, which serves this page, does not answer or has no leader. Try the address of another member.`));
         showTitle();
     }
 }

@@ -172,7 +172,7 @@ function lagOf(m, leader) {
 const zoneOf = ({zone}, preferred) => zone && `zone ${zone}${zone === preferred ? ' (preferred)' : ''}`;
 
 /** @param {{name: string, url: string}} m */
-const linkTo = m => /^https?:/i.test(m.url) ? el('a', {href: m.url}, m.name) : m.name;
+const linkTo = (m, hash = '') => /^https?:/i.test(m.url) ? el('a', {href: m.url + hash}, m.name) : m.name;
 
 /** @param {Member[]} members @param {number} at */
 function showMembers(members, at) {

@@ -50,17 +50,20 @@ const pollOverview = poller(OVERVIEW_POLL_MS, async () => {
     const nodes = new Map();
     for (const {id} of knownMembers().filter(m => !m.error))
         await call('GET', id === recording.self ? 'node' : `members/${id}/node`).then(node => nodes.set(id, node), () => undefined);
-    overview.nodes = nodes;
+    if (nodes.size > 0)
+        overview.nodes = nodes;
+    for (const id of ['overview', 'nodes'])
+        markAge(id, nodes.size > 0);
     if (!may.admin)
         overview.meters = await readMeters().then(now =>
-            [...overview.meters.filter(({at, node}) => node === now.node && now.at - at < LOAD_WINDOW_MS), now], () => []);
+            [...overview.meters.filter(({at, node}) => node === now.node && now.at - at < LOAD_WINDOW_MS), now], () => overview.meters);
 });
 
 /** Returns the requests of the last seconds. Only an administrator may see those of the other members.
  * @returns {{reads: Waits, writes: Waits, ms: number, where: string} | undefined} */
 function recentLoad() {
     if (may.admin) {
-        const loads = recording.frames.flatMap(f => !unanswered && recording.end - f.at < LOAD_WINDOW_MS && f.load || []);
+        const loads = recording.frames.flatMap(f => recording.end - f.at < LOAD_WINDOW_MS && f.load || []);
         return {reads: loads.flatMap(l => l.reads), writes: loads.flatMap(l => l.writes),
             ms: loads.reduce((sum, l) => sum + l.ms, 0), where: ''};
     }

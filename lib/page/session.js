@@ -172,10 +172,11 @@ async function identify() {
     }
 }
 
-/** Notices that the token has ended or that the rights have changed. Other failures change nothing. */
+/** Notices that the token has ended or that the rights have changed. Other failures only mark the page as old, for a user who
+ * polls nothing else. */
 function checkSession() {
     if (session.secured && !document.hidden && performance.now() >= session.identifyAt)
-        identify().catch(() => undefined);
+        identify().then(() => true, () => false).then(answered => may.monitor || markAge('main', answered));
 }
 
 /* ---- logging in and out ---- */
@@ -216,6 +217,7 @@ async function beginSession(token, ours) {
     }
     if (token)
         keepInTab({token, ours});
+    markAge('main', !failure);
     restoreDrafts();
     Object.assign(session, {state: 'running'});
     showParts();

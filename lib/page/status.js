@@ -15,6 +15,29 @@ let lastStatus = /** @type {Status | undefined} */ (undefined);
 const knownMembers = () => !may.admin ? lastStatus ? lastStatus.members : []
     : recording.frames.length === 0 ? [] : membersNow().map(m => ({...m, state: stateOf(m), match: m.view.durable}));
 
+/** When each part of the page last had an answer, in milliseconds since 1970.
+ * @type {Map<string, number>} */
+const renewedAt = new Map();
+
+/** Marks the element `id` as old while the requests for its contents fail. It keeps what it has shown.
+ * @param {string} id @param {boolean} renewed */
+function markAge(id, renewed) {
+    const at = renewedAt.get(id);
+    if (renewed) {
+        renewedAt.set(id, Date.now());
+        delete $(id).dataset.old;
+    } else if (at) {
+        $(id).dataset.old = `Out of date: this is how it was at ${wallTime(at).textContent}.`;
+    }
+}
+
+/** Returns the end of a headline that offers the present view at the other members.
+ * @param {string} self the name of the node that serves the page */
+function offerOthers(self) {
+    const others = knownMembers().filter(m => m.name !== self);
+    return others.length > 0 && [' Watch from', ...others.flatMap(m => [' ', linkTo(m, location.hash)])];
+}
+
 /** @param {Status} status */
 function showStatus({leader, term, fault_tolerance: spare, members}) {
     const style = !leader ? 'bad' : spare === 0 && members.filter(m => m.role === 'voter').length > 1 ? 'warn' : 'good';
@@ -39,10 +62,11 @@ function showNodes() {
 const pollStatus = poller(STATUS_POLL_MS, async () => {
     try {
         showStatus(lastStatus = await call('GET', 'status'));
+        markAge('main', true);
     } catch (error) {
-        show('headline', el('span', {class: 'bad'}, /** @type {Error} */ (error).message));
-        lastStatus = undefined;
-        overview.nodes.clear();
+        show('headline', el('span', {class: 'bad'}, /** @type {Error} */ (error).message), offerOthers(servingNode));
+        showTitle(true);
+        markAge('main', false);
         if (/** @type {Failure} */ (error).code === 'forbidden')
             loseRights({monitor: false});
     }
@@ -80,11 +104,13 @@ const examine = poller(DOCTOR_POLL_MS, async () => {
     show('examined', 'Examining …');
     try {
         showDiagnosis(await call('GET', 'debug/doctor', undefined, undefined, DOCTOR_TIMEOUT_MS));
+        markAge('findings', true);
+        show('examined', 'as of ', wallTime(Date.now()));
     } catch (error) {
         showVerdict('warn', 'No report', /** @type {Error} */ (error).message);
-        show('findings', el('li', {class: 'warn'}, /** @type {Error} */ (error).message));
+        markAge('findings', false);
+        show('examined', el('span', {class: 'warn'}, /** @type {Error} */ (error).message));
     }
-    show('examined', 'as of ', wallTime(Date.now()));
     Object.assign(doctor, {restedAt: performance.now() + DOCTOR_REST_MS});
 });
 

@@ -15,11 +15,23 @@ const TIMING_CAUSES = ['member_disk_slow', 'member_processor_slow', 'member_link
  *     warning_causes?: Cause[], timings?: Timings}} Health
  */
 
-let lastHealth = /** @type {Health | undefined} */ (undefined);
+let lastHealth = /** @type {Health | undefined} */ (undefined); // It is undefined if the latest request has failed.
+let shownHealth = lastHealth;
 
 const pollHealth = poller(HEALTH_POLL_MS, async () => {
     lastHealth = await call('GET', 'health').catch(() => undefined);
+    shownHealth = lastHealth || shownHealth;
+    markAge('timings', Boolean(lastHealth));
 });
+
+/** Returns the timings without what a fault has overtaken, which a node notices only at its next probe.
+ * @param {Timings} timings @returns {Timings} */
+function withFaults({members, links}) {
+    const away = new Set(!may.admin || recording.frames.length === 0 ? []
+        : membersNow().filter(m => !m.error && !connected(m)).map(m => m.name));
+    return {members: members.filter(m => !away.has(m.name)),
+        links: links.map(link => link.between.some(name => away.has(name)) ? {...link, state: 'down', round_trip_us: null} : link)};
+}
 
 /** @param {number | null} us */
 const timeWords = us => us === null ? '–' : duration(us / 1000);
@@ -84,10 +96,10 @@ const timingTroubles = (style, sentences = [], causes = []) =>
     causes.map(({cause}, i) => TIMING_CAUSES.includes(cause) && el('li', {class: style}, sentences[i]));
 
 function showTimings() {
-    $('timings').hidden = !lastHealth || !lastHealth.timings;
-    if (!lastHealth || !lastHealth.timings)
+    $('timings').hidden = !shownHealth || !shownHealth.timings;
+    if (!shownHealth || !shownHealth.timings)
         return;
-    const {timings, leader, problems, causes, warnings, warning_causes} = lastHealth;
+    const {leader, problems, causes, warnings, warning_causes} = shownHealth, timings = withFaults(shownHealth.timings);
     const names = [...new Set(timings.links.flatMap(link => link.between))].sort((a, b) => a.localeCompare(b, 'en', {numeric: true}));
     showMesh(timings, names, leader);
     showTimingTable(timings, names);

@@ -15,7 +15,8 @@ const writers = {
 
 const pollWriters = poller(WRITERS_POLL_MS, async () => {
     Object.assign(writers, await call('GET', 'writers').then(report => ({report, failure: ''}),
-        error => ({report: undefined, failure: error.message})));
+        error => ({failure: error.message})));
+    markAge('heaviest', !writers.failure);
 });
 
 function showWriters() {

@@ -26,6 +26,13 @@ surveyed() { # NODE FILTER [JQ_ARGUMENT…]
     visit timings "$LEADER"
 }
 
+# bats test_tags=full
+@test "the console draws no healthy link to a stopped member, and keeps its picture when its own node stops" {
+    three_nodes --enable-faults --election-timeout 2s
+    visit stopping "$FOLLOWER" "$FOLLOWER" "$(pid_of "$FOLLOWER")"
+    wait_exit "$FOLLOWER" || [ $? = 137 ]
+}
+
 @test "the console shows locks, follows keys, undoes changes and uses indexes" {
     start_node node1
     wait_ready

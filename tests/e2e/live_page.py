@@ -1,4 +1,4 @@
-"""Uses the console in Debian's chromium as a person does: live_page.py VISIT URL [ARGUMENT…]."""
+"""Uses the console in a browser as a person does: live_page.py VISIT URL [ARGUMENT…]."""
 
 import base64
 import os
@@ -13,8 +13,8 @@ from console_editor import editing
 from console_keys import ROWS
 from console_safety import safety
 from console_users import logins
-from visitor import (agree, api, back, emulate, enter, find, js, kv, open_view, picture, pictures, press, put, run,
-                     script, sees, shortcut, texts, until, url)
+from visitor import (agree, api, back, emulate, enter, find, js, kv, late, open_view, picture, pictures, press, put,
+                     run, script, sees, shortcut, texts, until, url)
 
 
 def in_view(selector):
@@ -209,6 +209,47 @@ def timings():
     picture("slow-link", height=1700)
 
 
+def stopping() -> None:
+    """Of a follower's page. The arguments are its name, and its pid."""
+    me, leads = sys.argv[3], leader()
+    other, = {"node1", "node2", "node3"} - {me, leads}
+    healthy = r"^([\d.]+ ms\n?){3}$"
+    for name, fault, finding in (other, "Stop", "stopped"), (other, "Cut off", "cut off"), (me, "Cut off", "cut off"):
+        sees("#mesh .label", healthy)
+        with late("^GET health") as held:  # The picture does not wait for the node's next probe.
+            held()
+            press(fault, f"[aria-label={name}]")
+            sees("#mesh .label.bad", "^✕ down\n✕ down$")
+        press("Check again")
+        sees("#findings .finding", f"{name}: is {finding}.* by an injected fault.*fault clear")
+        press("Heal", f"[aria-label={name}]")
+
+    sees("#mesh .label", healthy)
+    press("Stop", f"[aria-label={me}]")
+    sees("#mesh .label.bad", "^✕ down\n✕ down$")
+    until(lambda: js("['timings', 'nodes', 'heaviest'].every(id => $(id).dataset.old) && !$('main').dataset.old"))
+    press("Heal", f"[aria-label={me}]")
+    until(lambda: put("k") and not texts("[data-old]"))
+    sees("#mesh .label", healthy)
+    sees("#writers tr", r"127\.0\.0\.1client")
+    sees("#figures", "on 3 of 3 members")
+
+    os.kill(int(sys.argv[4]), signal.SIGKILL)
+    until(lambda: js("['main', 'timings', 'nodes', 'heaviest'].every(id => $(id).dataset.old)"))
+    assert "Out of date" in js("getComputedStyle($('main'), '::before').content + $('main').dataset.old")
+    sees("#headline", rf"{me}, which serves this page, has not answered since .* Watch from node\d node\d")
+    sees("#headline a", r"^(http://[\d.:]+/#/cluster\n?){2}$", "href")
+    for selector, pattern in (("#mesh .label", healthy), ("#figures", "on [123] of 3 members"), ("#ring", "leader"),
+                              ("#writers", "client"), ("#status", "iB")):
+        sees(selector, pattern)
+    picture("stopped", height=1700)
+
+    script("""lastStatus = {members: knownMembers()};
+        may.admin = false;""")  # A monitor has only the status.
+    sees("#headline", rf"^The read failed.* Watch from (?!.*{me})node\d node\d$")
+    assert js("$('main').dataset.old") and len(texts("#status tr")) == 4
+
+
 def odd_timings():
     """A name is text, a member may have no row, and a node that cannot serve answers with status 503."""
     got = js("""(async () => {
@@ -218,7 +259,7 @@ def odd_timings():
             links: [{between: [name, 'b'], state: 'drops_large', round_trip_us: null}]};
         fetch = async (url, options) => url.endsWith('/health')
             ? new Response(JSON.stringify({problems: [], timings}), {status: 503}) : real(url, options);
-        lastHealth = await call('GET', 'health');
+        shownHealth = await call('GET', 'health');
         fetch = real;
         showTimings();
         return [...document.querySelectorAll('#timing-table tr:not(.headings), #timings i')].map(e => e.textContent);
@@ -363,5 +404,5 @@ def behind():
     sees("#planned .bad", "leader|in time|majority")
 
 
-run({visit.__name__: visit for visit in (learner, operator, timings, coordination, zones, proxied, logins,
+run({visit.__name__: visit for visit in (learner, operator, timings, stopping, coordination, zones, proxied, logins,
                                          standby, shards, behind, editing, safety)}[sys.argv[1]])
