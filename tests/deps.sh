@@ -32,6 +32,7 @@ for_bench=("${for_demo[@]}" wrk nghttp2-client python3 procps time)
 for_package=(dpkg-dev lintian mmdebstrap buildah systemd-container python3-yaml)
 # Unlike other servers, PostgreSQL is installed, because Patroni's tests need its system user.
 for_etcd_clients=(python3-etcd3gw "${for_go[@]}" patroni postgresql python3-etcd python3-dnspython)
+for_firefox=(firefox-esr python3-websocket)
 for_buckets=(python3-cryptography zstd)
 
 servers='' etcd_clients='' redis='' script_linters=''
@@ -47,7 +48,7 @@ for goal in "${@:-test}"; do
     bench | bench-matrix) packages+=("${for_bench[@]}") ;;
     bench-peers) packages+=("${for_bench[@]}" "${for_go[@]}" iproute2 redis-tools) redis=yes ;;
     bench-wide) packages+=("${for_bench[@]}" etcd-client python3-grpcio python3-etcd3 redis-tools e2fsprogs mount util-linux) redis=yes ;;
-    test-all) packages+=("${for_lint[@]}" "${for_fuzz[@]}" "${for_package[@]}" "${for_etcd_clients[@]}" "${for_buckets[@]}" "${for_bench[@]}") etcd_clients=yes script_linters=yes ;&
+    test-all) packages+=("${for_lint[@]}" "${for_fuzz[@]}" "${for_package[@]}" "${for_etcd_clients[@]}" "${for_buckets[@]}" "${for_firefox[@]}" "${for_bench[@]}") etcd_clients=yes script_linters=yes ;&
     *) packages+=("${for_tests[@]}") servers=yes ;;
     esac
 done

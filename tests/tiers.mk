@@ -132,6 +132,7 @@ part_gray = $(use_etcd35) && tests/run/gray.sh $(checker) $(BUILD)/etcd-3.5/root
 part_buckets = S3_SERVER=seaweedfs $(usual_programs) tests/etcd/run.sh buckets.sh && \
 	S3_SERVER=rclone $(usual_programs) tests/etcd/run.sh buckets.sh
 part_chart = $(usual_programs) tests/etcd/run.sh --dropin --members 3 chart.sh
+part_firefox = $(call run_e2e,E2E_BROWSER=firefox $(usual_programs),!long,$(JOBS),$(call containing,visit|live_page.py,$(e2e_files)))
 part_debian13 = tests/compat/debian13.sh $(BUILD)
 part_package = tests/deploy/package.sh $(BUILD)
 # Together these run every test with each number of I/O threads, and under each sanitizer.
@@ -148,7 +149,7 @@ $(foreach n,$(museum_shares),$(eval part_museum-$(n) = \
 
 all_parts := manual clang flags lint unit-san fuzz points power sim-long nodes-long conversions nodes-space nodes-healing nodes-archive \
 	nodes-narrow nodes-signals nodes-load nodes-clones nodes-formats nodes-san explore-long mirror-long hand-over shards-long moves histories odd e2e-release long kills memory join join-busy run-1 run-2 gray owners \
-	etcd etcd34 etcd35 etcd-testing dropin buckets drill chart $(museum_shares:%=museum-%) debian13 package e2e-san-1 e2e-san-2 unit-tsan \
+	etcd etcd34 etcd35 etcd-testing dropin buckets drill chart firefox $(museum_shares:%=museum-%) debian13 package e2e-san-1 e2e-san-2 unit-tsan \
 	e2e-tsan-1 e2e-tsan-2 e2e-tsan-3 soak
 test-all: export RAFTKV_FULL = 1
 test-all: export TMPDIR ?= /tmp

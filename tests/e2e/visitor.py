@@ -1,8 +1,9 @@
 """What a person does in the console, for the visits of live_page.py.
 
-With PICTURES, a directory, it leaves screenshots there.
+E2E_BROWSER is chromium, which is the default, or firefox. With PICTURES, a directory, it leaves screenshots there.
 """
 
+import importlib
 import json
 import os
 import re
@@ -13,20 +14,18 @@ from collections.abc import Callable
 from contextlib import contextmanager
 
 from selenium.common.exceptions import NoAlertPresentException, StaleElementReferenceException, TimeoutException
-from selenium.webdriver import ActionChains
-from selenium.webdriver.common.by import By
 from selenium.webdriver.common.keys import Keys
 from selenium.webdriver.support.wait import WebDriverWait
 
-import chromium
+from driver import Driver
 
 url = sys.argv[2]
-browser = None
+browser: Driver | None = None
 
 
 def run(visit):
     global browser
-    with chromium.page(url) as browser:
+    with importlib.import_module(os.environ.get("E2E_BROWSER", "chromium")).driver(url) as browser:
         visit()
         found = errors()
         assert not found, found
@@ -34,7 +33,7 @@ def run(visit):
 
 
 def complaints():
-    return browser.get_log("browser")
+    return browser.complaints()
 
 
 def errors():
@@ -43,7 +42,7 @@ def errors():
 
 
 def script(text, *arguments):
-    return browser.execute_script(text, *arguments)
+    return browser.script(text, *arguments)
 
 
 def js(expression, *arguments):
@@ -51,7 +50,7 @@ def js(expression, *arguments):
 
 
 def find(selector):
-    return browser.find_element(By.CSS_SELECTOR, selector)
+    return browser.find(selector)
 
 
 def texts(selector, attribute="textContent"):
@@ -84,13 +83,13 @@ def press(label, within="body"):
 
 
 def agree(question=""):
-    alert = until(lambda: browser.switch_to.alert)
+    alert = until(browser.dialog)
     assert question in alert.text, alert.text
     alert.accept()
 
 
 def refuse(question):
-    alert = until(lambda: browser.switch_to.alert)
+    alert = until(browser.dialog)
     assert question in alert.text, alert.text
     alert.dismiss()
 
@@ -106,7 +105,7 @@ def enter(selector, text):
 
 def shortcut(keys):
     """Types wherever the focus is."""
-    ActionChains(browser).send_keys(keys).perform()
+    browser.type(keys)
 
 
 def double_click(selector: str, between: Callable[[], object]) -> None:
@@ -122,7 +121,7 @@ def open_view(view, **query):
     """As from the address bar."""
     until(lambda: js("here.view"))
     arrivals = js("here.arrivals")
-    browser.get(f"{url}#/{view}?{urllib.parse.urlencode(query, quote_via=urllib.parse.quote)}")
+    browser.go(f"{url}#/{view}?{urllib.parse.urlencode(query, quote_via=urllib.parse.quote)}")
     until(lambda: js("here.arrivals") != arrivals)
 
 
@@ -149,15 +148,15 @@ def back():
 
 
 def reload():
-    browser.refresh()
+    browser.reload()
 
 
 def devtools(command, **parameters):
-    browser.execute_cdp_cmd(command, parameters)
+    browser.devtools(command, parameters)
 
 
 def emulate(*screen):
-    chromium.emulate(browser, *screen)
+    browser.emulate(*screen)
 
 
 def picture(name, width=1400, scheme="light", height=900):
@@ -165,7 +164,7 @@ def picture(name, width=1400, scheme="light", height=900):
     script("may.admin && render(true); scrollTo(0, 0)")
     assert js("document.documentElement.scrollWidth") <= width, name
     if "PICTURES" in os.environ:
-        browser.save_screenshot(f"{os.environ['PICTURES']}/{name}.png")
+        browser.screenshot(f"{os.environ['PICTURES']}/{name}.png")
     emulate()
 
 
