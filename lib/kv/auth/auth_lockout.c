@@ -6,6 +6,8 @@
 /* In ascending order. The state cannot know whether a user has a certificate, unless the change is made with it. */
 enum way_in { NO_ADMINISTRATOR, PERHAPS_A_CERTIFICATE, EXPIRING_TOKEN, LASTING };
 
+static const struct auth_change no_change = {.action = AUTH_ENABLE}; /* it names no user or token */
+
 bool auth_may_lock_out(const struct auth_change *c)
 {
     return c->action == AUTH_USER_REMOVE || c->action == AUTH_TOKEN_REVOKE ||
@@ -59,13 +61,12 @@ static enum way_in best_way_after(const struct auth *a, struct identity who,
 
 bool auth_has_administrator(const struct auth *a)
 {
-    return best_way_after(a, (struct identity){}, &(struct auth_change){}, 0) > NO_ADMINISTRATOR;
+    return best_way_after(a, (struct identity){}, &no_change, 0) > NO_ADMINISTRATOR;
 }
 
 bool auth_locks_out(const struct auth *a, struct identity who, const struct auth_change *c,
                     uint64_t wall_ms)
 {
     return auth_enabled(a) && auth_may_lock_out(c) &&
-           best_way_after(a, who, c, wall_ms) <
-               best_way_after(a, who, &(struct auth_change){}, wall_ms);
+           best_way_after(a, who, c, wall_ms) < best_way_after(a, who, &no_change, wall_ms);
 }

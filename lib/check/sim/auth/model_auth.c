@@ -262,7 +262,8 @@ static enum auth_refusal refusal_of(const struct sim *s, const struct sim_rules 
         by_password |= u->id == who.user && u->password != 0 && u->password == who.credential;
     }
     if (now->enabled && s->model.now.header.format >= STATE_FORMAT_7 &&
-        standing_after(s, now, c) < standing_after(s, now, &(struct sim_auth_change){}))
+        standing_after(s, now, c) <
+            standing_after(s, now, &(struct sim_auth_change){.action = AUTH_ENABLE}))
         return AUTH_NO_ADMIN;
     switch (c->action) {
     case AUTH_ENABLE:
