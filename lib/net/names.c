@@ -3,6 +3,7 @@
 
 #include <pthread.h>
 #include <signal.h>
+#include <stdio.h>
 #include <string.h>
 #include <strings.h>
 
@@ -23,6 +24,8 @@ struct entry {
     bool failed, was_slow;      /* of the last lookup that has ended */
     uint64_t began_us;          /* of the last lookup, or 0 */
     uint64_t relied_until_us;
+    /* While the answer is in doubt: how many items names_get moves to its end, and the version that did so last. */
+    uint64_t skipped, skipped_version;
     char subject[];
 };
 
@@ -187,6 +190,7 @@ static void *look_up(void *entry)
     if (items.len > 0 || definite)
         e->answer.withdrawn = items.len == 0;
     e->failed = !definite;
+    e->skipped = definite ? 0 : e->skipped;
     e->was_slow = clock_now_us() - e->began_us > NAMES_SLOW_US;
     e->answer.pending = false;
     e->answer.version = ++cache.version;
@@ -245,13 +249,39 @@ void names_refresh(void)
 
 /* ---- answers ---- */
 
+/* Returns a copy of the items in which the first `skipped` ones have moved to the end. */
+static char *rotated(const char *items, uint64_t skipped)
+{
+    const char *first = items;
+    uint64_t count = 1;
+    for (const char *at = items; *at; at++)
+        count += *at == ',';
+    for (skipped %= count; skipped > 0; skipped--)
+        resolver_next_item(&first);
+    char *copy = mem_strdup(items);
+    if (first != items)
+        snprintf(copy, strlen(items) + 1, "%s,%.*s", first, (int)(first - items - 1), items);
+    return copy;
+}
+
+void names_try_next(struct name name, uint64_t version)
+{
+    pthread_mutex_lock(&cache.mutex);
+    struct entry *e = find(name);
+    if (e && e->failed && version >= e->skipped_version) {
+        e->skipped++;
+        e->skipped_version = e->answer.version = ++cache.version;
+    }
+    pthread_mutex_unlock(&cache.mutex);
+}
+
 struct names_answer names_get(struct name name)
 {
     pthread_mutex_lock(&cache.mutex);
     const struct entry *e = find(name);
     struct names_answer answer = e ? e->answer : (struct names_answer){};
     if (answer.items)
-        answer.items = mem_strdup(answer.items);
+        answer.items = rotated(answer.items, e->skipped);
     pthread_mutex_unlock(&cache.mutex);
     return answer;
 }

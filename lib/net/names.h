@@ -31,14 +31,17 @@ struct names_answer {
     char *items;      /* the last list that was not empty, or NULL; the caller frees it */
     bool withdrawn;   /* the resolver has said since that there is none */
     bool pending;     /* a lookup is running */
-    uint64_t version; /* names_version at the end of the last lookup, or 0 */
+    uint64_t version; /* names_version at the last such change, or 0 */
 };
 
 /* Returns what is known, without starting a lookup. */
 struct names_answer names_get(struct name name);
-/* The same without allocating: writes as many whole items as fit. Returns when the running lookup began, or 0. */
+/* Reports that a request has failed with this version of the answer. If the answer is in doubt, it may have a former and a new
+ * address, of which either can be wrong, so names_get then begins with the next one. */
+void names_try_next(struct name name, uint64_t version);
+/* Like names_get, but in the resolver's order and without allocating: writes as many whole items as fit. Returns when the running lookup began, or 0. */
 uint64_t names_copy(struct name name, char *items, size_t size);
-uint64_t names_version(void); /* the number of lookups that have ended */
+uint64_t names_version(void); /* it grows with each change of an answer or of its order */
 
 /* Starts a lookup, unless the last one began less than `gap_us` ago. Returns whether one is running. */
 bool names_look_up(struct name name, uint64_t gap_us);

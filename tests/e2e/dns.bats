@@ -209,3 +209,19 @@ peer_gets() { # STATUS CERTIFICATE
     kill_node "$(wait_leader)"
     eventually stores "$(running_nodes | head -n 1)"
 }
+
+# bats test_tags=full
+@test "members find one that has moved while only the fallback answers, although a web server has its former address" {
+    local name
+    start_fallback 127.0.0.9
+    start_named_nodes
+    dns_says "$SERVFAIL"
+    for name in node{1,2,3}; do eventually warns "$name"; done
+    kill_node node3
+    python3 -m http.server -b 127.0.0.1 "$(port_of node3)" &>/dev/null 3>&- 4>&- &
+    echo $! >>scripted.pids
+    eventually curl -s -o /dev/null "$(url_of node3)"
+    restart_node node3 --host 127.0.0.9
+    is_called() { curl -sf "http://127.0.0.9:$(port_of node3)/node" | jq -e .leader; }
+    eventually is_called
+}

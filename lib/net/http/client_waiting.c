@@ -79,8 +79,11 @@ void http_client_look_up(const char *url, bool relies)
 void waiting_look_up(struct http_pending *call)
 {
     char host[LIMIT_URL_BYTES + 1];
-    if (host_name_of(call->request.node_text, host))
-        names_look_up(addresses_of(host), LOOK_UP_GAP_US);
+    if (!host_name_of(call->request.node_text, host))
+        return;
+    if (call->failed)
+        names_try_next(addresses_of(host), call->names_version);
+    names_look_up(addresses_of(host), LOOK_UP_GAP_US);
 }
 
 static bool wake_loop(void *client)
