@@ -257,6 +257,7 @@ static void on_reply(struct sending *s, const struct http_result *result)
     struct peer_message m = {.stream = 0};
     int code = peer_message_decode(result->body, &m, nullptr);
     if (code < 0) {
+        http_result_misdirected(result);
         report(t, &s->asked, ERR_BAD_REQUEST, nullptr);
         return;
     }
@@ -324,8 +325,11 @@ static void on_done(void *argument, const struct http_result *result)
             http_result_misdirected(result);
         refusal.repairing = http_result_header(result, PEER_REPAIRING_HEADER) != nullptr;
         report(t, &s->asked, refusal.code, &refusal);
-    } else if (known)
+    } else if (known) {
+        if (!http_result_header(result, "RaftKV-Node"))
+            http_result_misdirected(result);
         report(t, &s->asked, ERR_BAD_REQUEST, nullptr);
+    }
     s->peer->reporting = false;
     drop_peer(s->peer);
     mem_free(s);
