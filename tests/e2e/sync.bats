@@ -3,6 +3,9 @@
 # shellcheck disable=SC2154,SC2016 # run sets $stderr; the dollars of .env files are literal
 
 load helper
+load ctl_jobs
+load mirror
+load shard
 load page_commands
 
 setup() {
@@ -188,6 +191,18 @@ refused() { # FILE CONTENTS MESSAGE [OPTION…]
     assert_regex "${stderr_lines[1]}" ' revert --to [0-9]+ --prefix p/$'
     eval "${stderr_lines[1]}"
     assert_equal "$(keys p/)" '{"p/K1":"old"}'
+}
+
+# bats test_tags=full
+@test "so does a small one across shards" {
+    two_clusters
+    move b --start p/m
+    at a put p/z old
+    save in.env 'a=1\nz=2'
+    run -0 --separate-stderr at a sync in.env p/ --yes
+    assert_regex "${stderr_lines[0]}" 'if it is interrupted'
+    eval "${stderr_lines[1]}"
+    assert_equal "$(at a dump p/ | jq -cs from_entries)" '{"p/z":"old"}'
 }
 
 @test "a sync that skips a link is incomplete" {

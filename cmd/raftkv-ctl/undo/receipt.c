@@ -88,7 +88,7 @@ void receipt_print(struct ctl *c, const struct receipt *r)
 }
 
 /* A version does not depend on this machine's clock, but belongs to one shard. */
-void receipt_print_return(struct ctl *c, struct slice prefix)
+void receipt_print_return(struct ctl *c, struct slice prefix, bool is_large)
 {
     char text[HISTORY_POINT_TEXT_BYTES];
     struct receipt r;
@@ -98,6 +98,11 @@ void receipt_print_return(struct ctl *c, struct slice prefix)
     const bool by_version =
         selection_probe(c, &(struct selection){.name = prefix}, 0, &r.first, nullptr, &err) == 0 &&
         probe_prefix(c, &r) == 0;
+    if (by_version && !is_large)
+        return;
+    ctl_note("%s: this %s several writes; if it is interrupted, repeat it, or return to the "
+             "present keys with this command:",
+             c->command->name, is_large ? "takes" : "may take");
     shell_command_begin();
     shell_command_add_connection();
     fprintf(stderr, " revert --to %s --prefix",

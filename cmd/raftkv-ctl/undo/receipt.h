@@ -17,7 +17,8 @@ void receipt_add_key(struct receipt *r, struct slice key); /* or a prefix of sev
 void receipt_add_write(struct receipt *r, uint64_t version);
 /* Prints nothing if there was no write. It may overwrite c->reply. */
 void receipt_print(struct ctl *c, const struct receipt *r);
-/* Prints the command that returns a prefix to its present state, for writes that may end without a receipt. */
-void receipt_print_return(struct ctl *c, struct slice prefix);
+/* Prints the command that returns a prefix to its present state, if its changes may end without a receipt: they are
+ * too large for one write, or the prefix spans shards. */
+void receipt_print_return(struct ctl *c, struct slice prefix, bool is_large);
 
 #endif

@@ -122,11 +122,7 @@ static int prepare(struct ctl *c, const struct reversal *r, struct plan *plan, u
     if (code != 0 || plan->at.steps == 0)
         return code;
     if (is_sync(c)) {
-        if (plan->chunks > 1) {
-            ctl_note("sync: this takes several writes; if it is interrupted, repeat it, or return "
-                     "to the present keys with this command:");
-            receipt_print_return(c, r->keys.name);
-        }
+        receipt_print_return(c, r->keys.name, plan->chunks > 1);
         return 0;
     }
     if (plan->chunks > 1)
