@@ -201,8 +201,8 @@ static int parse_state(struct bench_options *o)
     o->preload = implied ? o->keys.count : given.preload;
     o->preload_clients = implied || is_experiment() ? CLIENTS_DEFAULT : 0;
     o->erases_keys = is_experiment() && !given.local && (writes || o->preload > 0);
-    /* Who names a workload that only inserts has not agreed to a preload that overwrites. */
-    const bool spares = !writes || (implied && o->workload.inserts > 0);
+    /* Naming a workload is no agreement to a preload that overwrites all of its keys. */
+    const bool spares = !writes || implied;
     o->keys_must_be_new |= o->erases_keys || (given.prefix_text && o->preload > 0 && spares);
     if (o->erases_keys && given.keys_file)
         return command_usage(

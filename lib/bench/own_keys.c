@@ -64,8 +64,9 @@ static int first_keys(struct client *c, const struct range *r, uint32_t limit,
 
 static const char *advice(const struct bench_options *o)
 {
-    if (!bench_workload_writes(&o->workload) || (o->workload.inserts > 0 && !o->erases_keys))
-        return ", or give --preload 0 to read the keys that exist";
+    if (!bench_workload_writes(&o->workload) ||
+        (bench_workload_is_ycsb(&o->workload) && !o->erases_keys))
+        return ", or give --preload 0 to use the keys that exist";
     return o->erases_keys ? ", because an experiment deletes its keys after each run"
                           : ", or name a workload that writes, such as -w mixed, to allow that";
 }

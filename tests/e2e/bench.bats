@@ -117,7 +117,7 @@ sum_of() { # PREFIX FILTER
     assert_output --partial '--preload would overwrite'
     run -2 bench --key-prefix users/ --keys 8 -n 200
     assert_output --partial 'keys that the load could overwrite'
-    for options in '-w d' '-w e' '-w get --preload 8' '--ratio get=1 --preload 8' "--protocol etcd --endpoints 127.0.0.1:$port"; do
+    for options in '-w b' '-w e' '-w get --preload 8' '--ratio get=1 --preload 8' "--protocol etcd --endpoints 127.0.0.1:$port"; do
         # shellcheck disable=SC2086
         run -2 bench --key-prefix users/ --keys 8 -n 200 $options
         assert_output --partial 'keys that the load could overwrite'
