@@ -23,7 +23,8 @@ function resumeDraft(key) {
     setEditor(draft.known);
     resetLeaseChoice(draft.ttl);
     fillEditor(draft.key, draft.value);
-    show('resumed', 'This is your draft of ', wallTime(draft.at), '. It has not been written. ', button('Discard draft', 'discardOpen', ''));
+    const fate = unsettled.has(draft.key) ? 'Your last write of this key may have taken effect.' : 'It has not been written.';
+    show('resumed', 'This is your draft of ', wallTime(draft.at), `. ${fate} `, button('Discard draft', 'discardOpen', ''));
     show('elsewhere');
     checkOpenKey(false);
     return true;

@@ -168,7 +168,7 @@ function takeKey(key, item, value) {
     if (key !== editor.key)
         $('keep-lease').checked = true;
     setEditor({key, ...readingOf(item, value)});
-    forgetUnsettled(key);
+    unsettled.delete(key);
     show('resumed');
     show('elsewhere');
     showInUrl(key);
@@ -221,25 +221,35 @@ async function readKey(key) {
     return '';
 }
 
+/** Returns what the user has read of the open key, before any changes that the editor has followed.
+ * @returns {Reading} */
+const firstReading = () => editor.opened || {version: editor.version, value: editor.value, item: editor.item};
+
+/** Notes that the editor shows a value which the user has not asked for.
+ * @param {Reading} opened */
+function noteFollowed(opened) {
+    editor.opened = opened;
+    show('elsewhere', 'The key has changed, and this is its new value.');
+}
+
 /** Shows the new value of the open key, but keeps the user's place in it, and their choice of notation and language.
  * @param {Item} item */
 function refreshEditor(item) {
-    const {key, version, value, opened = {version, value, item: editor.item}} = editor;
+    const {key, value} = editor, opened = firstReading();
     const language = languageChosen && $('language').value, escapes = valueField.escapes && isPlainText(value);
     valueField.keepingPlace(() => openItem(key, item, escapes));
-    editor.opened = opened;
     if (language) {
         languageChosen = true;
         valueField.highlight($('language').value = language);
     }
     retract('outcome');
-    show('elsewhere', 'The key has changed, and this is its new value.');
+    noteFollowed(opened);
 }
 
 /** Returns a sentence about the open key, which is no longer what the editor has read.
  * @param {Item | undefined} item */
 function changeWords(item) {
-    const sent = unsettledOf(editor.key), latest = follower.changes.find(change => change && bytesOf(change, 'key') === editor.key);
+    const sent = unsettled.get(editor.key), latest = follower.changes.find(change => change && bytesOf(change, 'key') === editor.key);
     if (sent && sent.value === (item && bytesOf(item, 'value')))
         return item ? 'The key now has the value that you have sent.' : 'The key is gone, as you have asked.';
     return `The key ${item ? 'was changed' : latest && latest.expired ? 'expired' : 'was deleted'} after you read it.`;
@@ -258,7 +268,7 @@ async function checkOpenKey(refreshes = true) {
             return true;
         if (valueField.composing)
             return false;
-        if (refreshes && item && !unsaved() && typedKey() === key && !unsettledOf(key))
+        if (refreshes && item && !unsaved() && typedKey() === key && !unsettled.has(key))
             refreshEditor(item);
         else
             show('elsewhere', changeWords(item));
@@ -275,15 +285,21 @@ function showKeyRoutes() {
 }
 
 /** Drops what is in the editor, and reads the key.
- * @param {string} key */
-function openAfresh(key) {
+ * @param {string} key @param {Reading} opened what the user had read of it before they went to another view */
+function openAfresh(key, opened = UNREAD) {
     setEditor({key, ...UNREAD});
     resetLeaseChoice();
     fillEditor(key || folderOf(browser.listing.prefix), '');
     show('resumed');
     show('elsewhere');
-    if (key && covers(may.read, key))
-        report('outcome', () => readKey(key));
+    if (!key || !covers(may.read, key))
+        return;
+    report('outcome', async () => {
+        const remark = await readKey(key);
+        if (!remark && opened.version !== undefined && opened.version !== editor.version)
+            noteFollowed(opened);
+        return remark;
+    });
 }
 
 /** Opens the key that the URL names.
@@ -295,7 +311,7 @@ function enterEditor(returned) {
         edits++;
         retract('outcome');
         if (!resumeDraft(key))
-            openAfresh(key);
+            openAfresh(key, key === editor.key ? firstReading() : UNREAD);
     }
     showEditor();
     if (here.query.new && !returned)

@@ -6,18 +6,11 @@
  *     a write, or a delete if it has no value; `open` and `edit` are the editor's key and count of edits at its beginning
  */
 
-/** The latest write while its outcome is unknown. To repeat it with the same `terms` is to ask for that outcome.
- * @type {{key: string, value: string | undefined, terms: string, write: KeyWrite} | undefined} */
-let unsettled;
+/** @typedef {{value: string | undefined, terms: string, write: KeyWrite}} Unsettled */
 
-/** @param {string} key */
-const unsettledOf = key => unsettled && unsettled.key === key ? unsettled : undefined;
-
-/** @param {string} key */
-function forgetUnsettled(key) {
-    if (unsettledOf(key))
-        unsettled = undefined;
-}
+/** The latest write of each key while its outcome is unknown. To repeat it with the same `terms` is to ask for that outcome.
+ * @type {Map<string, Unsettled>} */
+const unsettled = new Map();
 
 /** Returns the header that makes a write depend on a version of its key, or on its absence.
  * @param {number | undefined} version */
@@ -83,7 +76,7 @@ function takeWrite({key, value, base, open, edit}, item) {
 
 /** Explains why the key was not what a write expected. It is no conflict if the key already is what the user wants, or if
  * it has what they have sent before.
- * @param {Saving} saving @param {typeof unsettled} earlier @returns {Promise<Child | Child[]>} */
+ * @param {Saving} saving @param {Unsettled | undefined} earlier @returns {Promise<Child | Child[]>} */
 async function afterRefusal(saving, earlier) {
     const {key, value, leasing = {}} = saving;
     const now = await fetchKey(key).catch(error =>
@@ -105,14 +98,14 @@ async function afterRefusal(saving, earlier) {
  * @param {Saving} saving @returns {Promise<Child | Child[]>} */
 async function sendChange(saving) {
     const {key, value, base, leasing} = saving, puts = value !== undefined;
-    const earlier = unsettledOf(key), terms = JSON.stringify([base.version, leasing, keyRoute()]);
-    const own = earlier && earlier.value === value && earlier.terms === terms ? earlier : {key, value, terms, write: writeOf(saving)};
-    unsettled = own;
+    const earlier = unsettled.get(key), terms = JSON.stringify([base.version, leasing, keyRoute()]);
+    const own = earlier && earlier.value === value && earlier.terms === terms ? earlier : {value, terms, write: writeOf(saving)};
+    unsettled.set(key, own);
     const answer = await own.write.send().catch(error => error);
     if (answer instanceof Failure && own.write.uncertain && !isConflict(answer))
         throw new Error(`${answer.message} It is safe to press ${puts ? 'Write' : 'Delete'} again.`);
-    if (unsettled === own)
-        unsettled = undefined;
+    if (unsettled.get(key) === own)
+        unsettled.delete(key);
     if (answer instanceof Failure) {
         const {code, actual} = answer.details, limit = puts && actual === value.length && answer.details.limit || VALUE_LIMIT;
         if (isConflict(answer))

@@ -8,8 +8,8 @@ from selenium.webdriver.common.keys import Keys
 
 from console_editor import END, START, open_key, paste, write
 from console_keys import ROWS
-from visitor import (agree, api, devtools, double_click, enter, find, js, kv, late, open_view, pictures, press, put,
-                     put_all, refuse, script, sees, shortcut, shown, stored, texts, until)
+from visitor import (agree, api, back, devtools, double_click, enter, find, js, kv, late, open_view, pictures, press,
+                     put, put_all, refuse, script, sees, shortcut, shown, stored, texts, until)
 
 
 def item(key: str) -> dict:
@@ -102,6 +102,16 @@ def older_copies(folder: Path) -> None:
     paste("a: 1\nb: 3\n")
     assert write("e/copied") == b"a: 1\nb: 3\n"
 
+    press("History", "#key-actions")  # Their change comes while another view is shown.
+    until(lambda: shown("#history-view"))
+    put("e/copied", b"a: 1\nb: 4\n")
+    back()
+    sees("#elsewhere", "^The key has changed")
+    paste("a: 2\nb: 3\n")
+    press("Write")
+    press("Merge")
+    assert write("e/copied") == b"a: 2\nb: 4\n"
+
 
 def repeated_writes() -> None:
     open_followed("e/once", b"0")
@@ -137,6 +147,18 @@ def repeated_writes() -> None:
     sees("#outcome", "^Written")
     sees("#elsewhere", "changed")
     assert stored("e/once") == {"e/once": "theirs"}
+
+    open_followed("e/left", b"0")  # The write of another key comes before the retry.
+    paste("1")
+    lose_answer()
+    press("Write")
+    sees("#outcome", "may still take effect")
+    open_key("e/between", b"0")
+    write("e/between")
+    press("e/left", "#drafts")
+    sees("#resumed", "may have taken effect")
+    sees("#elsewhere", "the value that you have sent")
+    assert write("e/left") == b"1" and item("e/left")["writes"] == 2
 
     open_followed("e/further", b"0")  # The user's own lost write is no conflict.
     paste("1")
