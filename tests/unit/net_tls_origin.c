@@ -240,7 +240,7 @@ static void half_an_answer_keeps_the_other_family(void)
     CHECK(has_addresses(name, "192.0.2.2"));
     has_ipv6 = true;
     mode = FAILING;
-    CHECK(has_addresses(name, "2001:db8::2,192.0.2.2"));
+    CHECK(has_addresses(name, "192.0.2.2,2001:db8::2"));
     mode = GONE;
     CHECK(has_addresses(name, "2001:db8::2"));
     has_ipv6 = false;
