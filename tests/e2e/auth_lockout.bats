@@ -4,6 +4,7 @@ load helper
 load api
 load etcd
 load auth
+load dropin
 
 locks_out() { # WHO METHOD PATH [JSON]
     as "$1" "$2" "${FOLLOWER:-node1}" "${@:3}"
@@ -71,4 +72,16 @@ stays_administered() {
         done
     done
     allowed "$ADMIN_TOKEN" POST /users '{"name":"..."}'
+}
+
+@test "raftkv-etcd does not enable authentication for a root that cannot log in" {
+    start_members 1 --bcrypt-cost=4
+    etcd_ctl user add root --no-password
+    etcd_ctl role add root
+    etcd_ctl user grant-role root root
+    run -1 etcd_ctl auth enable
+    assert_output --partial 'nobody could log in as root'
+    etcd_ctl user passwd root --interactive=false <<<secret
+    etcd_ctl auth enable
+    etcd_ctl --user root:secret put k v
 }

@@ -320,6 +320,17 @@ static void refuse_lockout(struct change_call *c)
     change_end(c, &(struct api_response){.error = &e});
 }
 
+/* Returns whether there are administrators, and none has a password or a token. */
+static bool administrators_need_certificates(const struct auth *auth)
+{
+    for (const struct auth_user *u = nullptr; (u = auth_next_user(auth, u)) != nullptr;)
+        for (uint32_t i = 0; i < u->role_count; i++)
+            if (u->roles[i] == AUTH_ROLE_ADMIN &&
+                (u->password_version > 0 || auth_next_token(u, nullptr)))
+                return false;
+    return auth_has_administrator(auth);
+}
+
 /* This node now knows the present members and users. */
 static void change_caught_up(void *server, struct api_call *inner, struct api_response *barrier)
 {
@@ -335,6 +346,13 @@ static void change_caught_up(void *server, struct api_call *inner, struct api_re
         refuse_lockout(c);
     } else if (c->change.action != AUTH_ENABLE || auth_enabled(auth)) {
         propose(c);
+    } else if (server_replaces_etcd(s) && !s->options.certificate_users &&
+               !c->inner.outer->request.auth_change.with_admin &&
+               administrators_need_certificates(auth)) {
+        err_set(&err, ERR_CONFLICT,
+                "not enabled: nobody could log in as root, because it has no password and this "
+                "member lacks --client-cert-auth");
+        change_refuse(c, &err);
     } else if (shards_judge_authentication(s, &err) != 0) {
         change_refuse(c, &err);
     } else {
