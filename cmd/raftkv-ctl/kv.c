@@ -121,22 +121,23 @@ static bool is_empty_file(const char *path)
            S_ISREG(file.st_mode) && file.st_size == 0;
 }
 
-/* Returns CMD, or NULL. It follows the first -- after the operands of put, of which there are `own`. An earlier --
+/* Returns the position of CMD, or 0. It follows the first -- after the operands of put, of which there are `own`. An earlier --
  * only makes those literal. */
-static const char *const *command_of_put(int own, int argc, const char *const *argv)
+static int command_of_put(int own, int argc, const char *const *argv)
 {
     const int plain = child_own_operands(argc, argv);
     if (argc > own && plain == own)
-        return argv + own;
-    return argc > own + 1 && plain < own && strcmp(argv[own], "--") == 0 ? argv + own + 1 : nullptr;
+        return own;
+    return argc > own + 1 && plain < own && strcmp(argv[own], "--") == 0 ? own + 1 : 0;
 }
 
 static int run_put(struct ctl *c, int argc, const char *const *argv)
 {
     const char *file = put_file;
     const int own = put_file ? 1 : 2;
-    const char *const *command = command_of_put(own, argc, argv);
-    argc = command ? own : argc;
+    const int position = command_of_put(own, argc, argv);
+    const char *const *command = position > 0 ? argv + position : nullptr;
+    argc = position > 0 ? own : argc;
     if (argc > 2)
         return command_usage(c->command, "unexpected argument \"%.64s\"; expected %s", argv[2],
                              c->command->usage);
@@ -147,9 +148,9 @@ static int run_put(struct ctl *c, int argc, const char *const *argv)
     put_absent |= put_version == 0 && program_option_given("if-version");
     if (put_life.ttl_ms > 0 && put_life.lease > 0)
         return command_usage(c->command, "--ttl and --lease cannot be combined");
-    if (command && put_life.ttl_ms == 0)
+    if (position > 0 && put_life.ttl_ms == 0)
         return command_usage(c->command, "a command after KEY and VALUE needs --ttl");
-    if (command && (put_absent || put_version > 0))
+    if (position > 0 && (put_absent || put_version > 0))
         return command_usage(c->command, "a command cannot be combined with --if-absent or "
                                          "--if-version; to exclude others, use lock");
     if (argc == 1 && !file)

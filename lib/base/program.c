@@ -165,7 +165,8 @@ static void list_commands(struct buf *out)
     for (const struct program_command *const *c = running->commands; *c; c++)
         if ((*c)->name && (int)strlen((*c)->name) > width)
             width = (int)strlen((*c)->name);
-    ASSERT(buf_append_str(out, running->commands[0]->name ? "Commands:\n" : "") == 0);
+    if (running->commands[0] && running->commands[0]->name)
+        ASSERT(buf_append_str(out, "Commands:\n") == 0);
     for (const struct program_command *const *c = running->commands; *c; c++)
         if ((*c)->name)
             ASSERT(buf_printf(out, "  %-*s  %s\n", width, (*c)->name, (*c)->summary) == 0);

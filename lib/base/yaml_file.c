@@ -329,7 +329,8 @@ static int read_document(struct reader *r, struct err *err)
         return 0;
     if (r->nodes->event.type != YAML_MAPPING_START_EVENT)
         return refuse(r->nodes, "the file must consist of lines of the form KEY: VALUE", err);
-    return r->each ? read_mapping(r, nullptr, r->nodes, err) : walk_mapping(r, r->nodes, 0, err);
+    return r->each_member ? walk_mapping(r, r->nodes, 0, err)
+                          : read_mapping(r, nullptr, r->nodes, err);
 }
 
 static int read_text(struct reader *r, struct slice text, struct err *err)
