@@ -28,7 +28,8 @@ static GENERAL_NAME *name_of(int type, const uint8_t *data, size_t size)
 static int verdict(GENERAL_NAMES *names, NAME_CONSTRAINTS *constraints)
 {
     STACK_OF(X509) *path = sk_X509_new_null();
-    FUZZ_CHECK(sk_X509_push(path, X509_new()) == 1 && sk_X509_push(path, X509_new()) == 2);
+    for (int count = 1; count <= 2; count++)
+        FUZZ_CHECK(sk_X509_push(path, X509_new()) == count);
     FUZZ_CHECK(X509_add1_ext_i2d(sk_X509_value(path, 0), NID_subject_alt_name, names, 0, 0) == 1);
     FUZZ_CHECK(X509_add1_ext_i2d(sk_X509_value(path, 1), NID_name_constraints, constraints, 0, 0) ==
                1);
