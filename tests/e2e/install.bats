@@ -160,7 +160,7 @@ offers() { # EXPECTED PROGRAM WORD…
 
 @test "completion: commands, what follows them, options, their values; files only where they fit" {
     offers 'leader lease' ctl le
-    offers 'scan shard status' ctl s
+    offers 'scan shard status sync' ctl s
     offers --output ctl --out
     offers '' ctl --if-
     offers '--if-absent --if-version' ctl put --if-

@@ -114,7 +114,7 @@ flood() { # NODE KEY [CURL_ARGUMENT…]
     flood "$FOLLOWER" chatter
     await history_is "$LEADER" .short
     run -0 ctl doctor
-    assert_line --regexp '^note: the history reaches back only .* instead of 15 min, .* 1.0 MiB, .*: key "chatter" \(100%\); .*--history-size$'
+    assert_line --regexp '^note: the history reaches back only .* instead of 15 min, .* 1.0 MiB, .*: key "chatter" \(100%\), client "127.0.0.1" \(100%\); .*--history-size$'
     applied
     [ "$(metric_of "$FOLLOWER" raftkv_history_short)" = 1 ]
     [ "$(metric_of "$FOLLOWER" raftkv_history_age_seconds_limit)" = 900 ]
