@@ -52,7 +52,8 @@ founders() { # NAME…: prints their --cluster list
     # The leader waits for the hello of a founder that has fallen silent.
     for name in node1 node2 node3; do await grep -qsE 'cluster (formed|entered)' "$(log_of $name)"; done
     pause_node node3
-    is_led() { ask node1 /node | jq -e .leader >/dev/null; }
+    # node3 may have been elected before its pause, and a write that is forwarded to it has an unknown outcome.
+    is_led() { ask node1 /node | jq -e '.leader | IN("node1", "node2")' >/dev/null; }
     await is_led
     http PUT node1 '/kv/a?ttl=1h' -d 1
     replied 200
