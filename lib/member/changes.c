@@ -2,6 +2,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "lib/base/cause.h"
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
@@ -439,6 +440,8 @@ static void newcomer_answered(void *argument, const struct http_result *result)
             code = code ? code : check_history(a, result, h.id, &err);
             for_good = code == ERR_CONFLICT;
             refusal.cause = err.cause;
+            /* The request may be an operator's, which has met the node's own. The node stops asking when it is refused. */
+            refusal.retryable = err.cause == CAUSE_DISPLACED;
         }
         moved = code == 0 && addresses_moved(me, &h, a->node.url) && a->replaced == 0;
         if (code == 0 && a->replaced == h.id) {

@@ -9,6 +9,7 @@ HOW: refuse-conditions      each conditional write is refused, and no node is as
      hold:TEXT:FILE         a request with TEXT waits until FILE is there; says "asked" when one comes, and each request
      replace:OLD:NEW        in answers, the regular expression OLD becomes NEW, filled up with blanks
      format:N               the node seems to read the data formats only up to N
+     unattended             the node seems to ask to join by itself
      no-terms               pages of the log lack the flag that announces their terms
 """
 import asyncio
@@ -81,6 +82,8 @@ async def serve(reader, writer, port):
                 said = re.sub(how[1].encode(), lambda m: m.expand(how[2].encode()).ljust(len(m[0])), said)
             if how[0] == 'format':
                 said = re.sub(rb'(?i)(?<=\r\nRaftKV-Format: )\d(?=\r\n)', how[1].encode(), said)
+            if how[0] == 'unattended':
+                said = said.replace(b'\r\n', b'\r\nRaftKV-Unattended: 1\r\n', 1)
             if how[0] == 'no-terms' and head.startswith(b'GET /log?') and said.startswith(b'HTTP/1.1 200'):
                 said = without_terms(said)
             writer.write(said)

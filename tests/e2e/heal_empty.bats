@@ -6,6 +6,7 @@ load cluster
 load heal
 load etcd
 load dropin
+load former
 
 THREE='node1:voter node2:voter node3:voter'
 
@@ -219,6 +220,15 @@ founded() { [ "$(grep -c 'cluster formed' "$(log_of "$1")")" = "$2" ]; }
     restart_node node3
     eventually says node3 "member add node3 $(url_of node3)"
     roster_is node1 'node1:voter node2:voter spare:voter'
+
+    # An operator's request is not refused for good because the node's own is in flight.
+    local port
+    free_port port
+    disguise asking unattended "$port" "$(port_of node3)"
+    post node1 /members "{\"name\": \"node3\", \"url\": \"http://127.0.0.1:$port\"}"
+    replied 409
+    holds '.error.retryable and (.error.message | test("has replaced the member node3"))'
+
     ctl member add node3 "$(url_of node3)"
     members_settled node1 node2 node3 spare
     ctl member remove node2 --yes
