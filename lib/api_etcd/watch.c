@@ -289,7 +289,7 @@ static void fail_stream(struct etcd_stream *s, const struct api_error *e)
 {
     for (size_t i = 0; i < s->count; i++)
         part_with(s->watchers[i]);
-    if (e->code == ERR_UPGRADE_PENDING || (e->code == ERR_NO_LEADER && s->x->needs_leader))
+    if (e->code == ERR_NO_LEADER && s->x->needs_leader)
         etcd_fail_error(s->x, e);
     else
         etcd_fail(s->x, GRPC_UNAVAILABLE, e->message);

@@ -427,17 +427,16 @@ static bool scan_touches(const struct kv_read *r, const struct gap *gap)
 void kv_get(struct server *s, struct api_call *call)
 {
     static const struct read_kind get = {
-        read_get,        respond_item,          .keyed = true, .cached = true, .restartable = true,
-        .of_keys = true, .touches = get_touches};
+        read_get,       respond_item,        .keyed = true,
+        .cached = true, .restartable = true, .touches = get_touches};
     kv_read_submit(s, call, &get, nullptr);
 }
 
 void kv_scan(struct server *s, struct api_call *call)
 {
-    static const struct read_kind page = {read_page,       respond_page,
-                                          scan_free,       .restartable = true,
-                                          .of_keys = true, .touches = scan_touches};
-    static const struct read_kind count = {read_count, respond_count, scan_free, .of_keys = true,
+    static const struct read_kind page = {read_page, respond_page, scan_free, .restartable = true,
+                                          .touches = scan_touches};
+    static const struct read_kind count = {read_count, respond_count, scan_free,
                                            .touches = scan_touches};
     struct scan *scan;
     struct err err;

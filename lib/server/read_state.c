@@ -12,7 +12,6 @@
 #include "lib/kv/gaps.h"
 #include "lib/kv/tally.h"
 #include "lib/kv/watch/history.h"
-#include "lib/kv/watch/join.h"
 #include "lib/net/intake.h"
 #include "lib/server/server_internal.h"
 #include "lib/server/shard/shard_internal.h"
@@ -160,21 +159,13 @@ static int scan_present(struct kv_read *r, struct state *state, struct err *err)
     return code;
 }
 
-/* A watch continues a read from its version. An empty state is the same at all versions, and only the first stays valid after
- * a join that cannot be recorded. */
-kv_version read_position(const struct kv_read *r, struct state *state)
-{
-    const bool is_given = r->has_at && history_point_is_version(r->at);
-    return !is_given && join_forbids_watches(state) ? STATE_FIRST_VERSION : r->seen;
-}
-
 int read_page(struct kv_read *r, struct state *state, struct err *err)
 {
     struct scan *scan = r->query;
     bool more = false;
     int code = 0;
     if (!r->continued) {
-        scan->end = (struct api_page_end){.index = read_position(r, state)};
+        scan->end = (struct api_page_end){.index = r->seen};
         scan->bytes = scan->slices = 0;
         buf_clear(&scan->resume);
         buf_clear(&scan->last);
@@ -370,7 +361,5 @@ void read_evaluate(struct replica_request *request, struct state *state)
         r->code = member_read_damaged(r->request.server->member, &err);
     mem_free(r->err);
     bool missing_key = r->code == ERR_NOT_FOUND && r->key_len > 0;
-    if (r->kind->of_keys && r->rest == READ_DONE && (r->code == 0 || missing_key))
-        r->seen = read_position(r, state);
     r->err = r->code != 0 && !missing_key ? mem_dup(&err, sizeof(err)) : nullptr;
 }

@@ -98,7 +98,6 @@ struct read_kind {
     bool keyed;                   /* it reads request.key, which it finds in r->key */
     bool cached;                  /* only for a get: the cache knows a response by its key alone */
     bool restartable;             /* its first slice is; see struct machine_read */
-    bool of_keys;                 /* a watch may continue from its version */
     /* Returns whether the read has a key in the gap. NULL: it may have any of the cluster's keys. */
     bool (*touches)(const struct kv_read *r, const struct gap *gap);
     /* May be NULL. Returns the version to read if the query has one of its own, and otherwise 0. */
@@ -414,7 +413,6 @@ int scan_check_choices(const struct api_scan *q, bool reverse, bool keys_only, s
 void read_evaluate(struct replica_request *request,
                    struct state *state); /* machine_read.evaluate */
 int read_get(struct kv_read *r, struct state *state, struct err *err);
-kv_version read_position(const struct kv_read *r, struct state *state);
 int read_page(struct kv_read *r, struct state *state, struct err *err);
 int read_count(struct kv_read *r, struct state *state, struct err *err);
 struct count *count_new(struct tallies *tallies); /* for the scan of read_count */

@@ -8,7 +8,7 @@ recovery() { /usr/bin/python3 -B "$REPO/tests/e2e/shard_recovery.py" "$RAFTKV_BI
 
 @test "the backup of a shard can be adopted again and again" { recovery one_shard; }
 
-@test "so can the backups of several shards, in format 6" { recovery several_shards --format 6; }
+@test "so can the backups of several shards, beside one in format 6" { recovery several_shards --format 6; }
 
 @test "so can the backups of a whole store" { recovery whole_store; }
 

@@ -55,6 +55,7 @@ def take_over(store, heir, keys, step, keeps=False):
 
 def crash_in_move(store, keys, target, victim, point):
     source = store.owner[keys[0]]
+    store.prepare_target(target)
     store.ctl([victim], 'fault', 'add', 'crash', 'point=before-persist', f'step=shard-{point}')
     store.ctl([source], 'shard', 'move', *store.range_options(keys), '--to', target.url, '--wait', '0s',
               statuses=(0, 5))

@@ -184,7 +184,13 @@ class Store:
         after = KEYS[KEYS.index(keys[-1]) + 1:]
         return ['--start', border(keys[0]), *(['--end', after[0]] if after else [])]
 
+    def prepare_target(self, target):
+        """Upgrades a new cluster of this release, which can become a shard only in format 7."""
+        if target.bin == self.bin and target.options[-1:] == ['6'] and target not in self.owners():
+            self.ctl([target], 'upgrade')
+
     def move(self, keys, target):
+        self.prepare_target(target)
         self.ctl([self.owner[keys[0]]], 'shard', 'move', *self.range_options(keys), '--to', target.url)
         self.owner.update(dict.fromkeys(keys, target))
         self.settle()

@@ -240,7 +240,8 @@ static int withdraw(struct move *m, int code, struct err *err)
 {
     struct err why;
     target_failed(code, err);
-    if (m->c->reply.outcome == OUTCOME_UNKNOWN || code != ERR_CONFLICT) {
+    if (m->c->reply.outcome == OUTCOME_UNKNOWN ||
+        (code != ERR_CONFLICT && code != ERR_UPGRADE_PENDING)) {
         err_prefix(err, "the source waits for the target, so repeat this command");
         return code;
     }

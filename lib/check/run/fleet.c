@@ -238,9 +238,9 @@ static void make_arguments(const struct fleet *c, const struct fleet_member *m, 
     }
     if (m->start == START_SPARE)
         add_argument(a, "--spare=2s");
-    /* The fleet's format may be one that only the former program serves. */
+    /* The fleet's format may be one that only the former program serves. A site that joins the first needs the latest. */
     if (m->start == START_FOUNDER && c->data_format &&
-        (m->outdated || c->data_format >= STATE_FORMAT_SERVED))
+        (m->outdated || (c->data_format >= STATE_FORMAT_SERVED && m->site == 0)))
         add_argument(a, "--data-format=%" PRIu32, c->data_format);
     if (m->start == START_FOUNDER)
         first_members(c, m->site, &list);

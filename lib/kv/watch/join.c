@@ -22,17 +22,12 @@ bool join_voids(const struct state_header *h, kv_version from)
     return from > STATE_FIRST_VERSION + 1 && from <= h->joined_version;
 }
 
-static int refuse_key(void *, const struct row *)
+/* Dense versions stay at the first until a key is written. */
+int join_judge(const struct state_header *h, struct err *err)
 {
-    return ERR_CONFLICT;
-}
-
-/* Dense versions stay at the first until a key is written. Keys from format 2 have had no events. */
-bool join_forbids_watches(struct state *s)
-{
-    const struct state_header *h = state_header(s);
-    const struct state_scan first = {.keys_only = true, .limit = 1, .bytes_max = 1};
-    bool more;
-    return join_is_possible(h) && !state_has(h, FEATURE_JOINED_VERSION) && !state_is_dense(h) &&
-           state_scan(s, &first, refuse_key, nullptr, &more, nullptr) != ERR_CONFLICT;
+    if (!join_is_possible(h) || state_has(h, FEATURE_JOINED_VERSION) || state_is_dense(h))
+        return 0;
+    return err_set(err, ERR_UPGRADE_PENDING,
+                   "an empty cluster needs data format 7 to become a standby or a shard; run "
+                   "'raftkv-ctl upgrade' with its endpoints. Its partner may stay in format 6");
 }

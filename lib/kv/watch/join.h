@@ -13,7 +13,7 @@ bool join_is_possible(const struct state_header *h);
 void join_note(const struct state_header *before, struct state_header *after, kv_version version);
 /* Returns whether a watch from this version may have begun before the join, and would miss events. */
 bool join_voids(const struct state_header *h, kv_version from);
-/* Returns whether the cluster could join another without keeping the version, so that no watch may begin. */
-bool join_forbids_watches(struct state *s);
+/* Returns 0, or ERR_UPGRADE_PENDING if the cluster could join another but its format cannot keep the version. */
+int join_judge(const struct state_header *h, struct err *err);
 
 #endif

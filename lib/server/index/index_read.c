@@ -78,7 +78,7 @@ static int encode_page(struct kv_read *r, struct state *state, struct err *err)
             lookup_cursor_encode(&l->query, l->restored, slice_of(next.data, next.len),
                                  slice_of(version, l->keeps_version ? sizeof(version) : 0), &text);
     const struct api_page_end end = {.next = text.len > 0 ? (const char *)text.data : nullptr,
-                                     .index = read_position(r, state),
+                                     .index = r->seen,
                                      .rows = l->rows};
     code = code ? code : r->encoder->page_end(&end, &r->body);
     l->query.row_cursor = nullptr;
@@ -206,11 +206,11 @@ static int take_cursor(struct lookup_read *l, const struct api_scan *a, struct e
 void lookup_serve(struct server *s, struct api_call *call)
 {
     static const struct read_kind first_page = {evaluate_page, respond_lookup, lookup_free,
-                                                .restartable = true, .of_keys = true};
+                                                .restartable = true};
     static const struct read_kind page = {evaluate_page, respond_lookup, lookup_free,
-                                          .of_keys = true, .version = version_of};
+                                          .version = version_of};
     static const struct read_kind count = {evaluate_count, respond_lookup, lookup_free,
-                                           .restartable = true, .of_keys = true};
+                                           .restartable = true};
     const struct api_request *q = &call->request;
     struct state_scan limits;
     struct err err;

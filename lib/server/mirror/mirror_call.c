@@ -5,6 +5,7 @@
 
 #include "lib/base/cause.h"
 #include "lib/base/clock.h"
+#include "lib/kv/watch/join.h"
 #include "lib/net/url.h"
 #include "lib/server/mirror/mirror_internal.h"
 
@@ -202,6 +203,9 @@ static int judge(const struct mover *m, const struct mirror_step *step, struct e
     if (!mirror_take(&side, step))
         return err_set(err, ERR_CONFLICT, "%s: %s", role_obstacles[side.role],
                        step_needs[step->kind]);
+    if (step->kind == MIRROR_FOLLOW &&
+        join_judge(replica_header(member_replica(m->server->member)), err) != 0)
+        return ERR_UPGRADE_PENDING;
     if (step->kind == MIRROR_SEAL)
         return judge_switch(m, &now, err);
     return step->kind == MIRROR_PROMOTE ? judge_promotion(m, &now, err)
@@ -223,7 +227,7 @@ static void fail(struct mover *m, int code, enum outcome outcome, const char *wh
 {
     struct api_error e;
     api_error_set(&e, code, outcome, "%s", why);
-    e.retryable &= code != ERR_CONFLICT;
+    e.retryable &= code != ERR_CONFLICT && code != ERR_UPGRADE_PENDING;
     end_change(m, &e);
 }
 

@@ -4,6 +4,7 @@
 
 #include "lib/base/cause.h"
 #include "lib/base/mem.h"
+#include "lib/kv/watch/join.h"
 #include "lib/net/url.h"
 #include "lib/server/shard/shard_internal.h"
 
@@ -174,6 +175,8 @@ void shard_change_serve(struct server *s, struct api_call *call)
     else if (leader && leader->id != member_id(s->member) && !call->request.caller.shard)
         trip_begin(s->shards, call, &call->request, &(struct trip_plan){.to_leader = true},
                    trip_relay, call);
+    else if (step.kind == SHARD_EXPECT && join_judge(shards_header(s->shards), &err) != 0)
+        refuse_for_good(call, &err);
     else
         propose(s->shards, &step, call);
 }

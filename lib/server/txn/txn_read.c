@@ -73,12 +73,6 @@ static int evaluate_txn(struct kv_read *r, struct state *state, struct err *err)
     return code;
 }
 
-static void respond_txn(struct kv_read *r, struct api_response *response)
-{
-    ((struct txn_query *)r->query)->result.version = r->seen;
-    respond(r, response);
-}
-
 static bool touches(const struct kv_read *r, const struct gap *gap)
 {
     const struct buf *steps = &((const struct txn_query *)r->query)->steps;
@@ -95,8 +89,8 @@ static bool touches(const struct kv_read *r, const struct gap *gap)
 
 void txn_read_submit(struct server *s, struct api_call *call)
 {
-    static const struct read_kind kind = {evaluate_txn,        respond_txn,     query_free,
-                                          .restartable = true, .of_keys = true, .touches = touches};
+    static const struct read_kind kind = {evaluate_txn, respond, query_free, .restartable = true,
+                                          .touches = touches};
     kv_read_submit(s, call, &kind, query_new(call->request.command.command->steps));
 }
 

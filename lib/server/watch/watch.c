@@ -223,12 +223,6 @@ void watcher_begin(struct watcher *w, uint64_t now_us)
     }
     if (place != WATCH_HERE)
         return;
-    if (p->is_forbidden) {
-        watcher_fail(w, ERR_UPGRADE_PENDING,
-                     "this needs data format 7, because the cluster has no key and no history; run "
-                     "'raftkv-ctl upgrade', or write a key first");
-        return;
-    }
     w->began = p->version;
     w->began_us = now_us;
     w->at.version = q->begin == API_WATCH_VERSION ? q->from : p->version + 1;

@@ -158,8 +158,8 @@ struct watch_pass {
     struct err err;
     kv_version version, floor, begun;
     kv_version compacted,
-        compacted_by_request;    /* floor_first_watchable, and the last TXN_COMPACT */
-    bool is_empty, is_forbidden; /* join_is_possible, and join_forbids_watches */
+        compacted_by_request; /* floor_first_watchable, and the last TXN_COMPACT */
+    bool is_empty;            /* see join_is_possible */
     /* A copy of the map if it has changed. No slice is read then, because the limits may be out of date. */
     struct shard_map *shards;
     bool expecting; /* the cluster is the target of a move, and may have been given the range */

@@ -319,7 +319,6 @@ void watch_pass_evaluate(struct replica_request *handle, struct state *state)
     p->compacted = floor_first_watchable(state_header(state));
     p->compacted_by_request = state_header(state)->compacted;
     p->is_empty = join_is_possible(state_header(state));
-    p->is_forbidden = join_forbids_watches(state);
     p->live_code = p->tree ? pass_report(p, read_live(p, state, seen)) : 0;
     const bool unsharded = state_header(state)->shard_revision == 0 && p->shard_revision == 0;
     if (unsharded || read_shards(p, state)) {

@@ -124,21 +124,12 @@ bool sketch_on_standby(const struct sketch *d)
            d->commit->cluster == d->call->node->cluster;
 }
 
-/* In format 6, a read of an empty cluster's keys names the first version. */
-bool sketch_names_first_version(const struct sketch *d)
-{
-    bool is_first = world.plan.format < STATE_FORMAT_7 && d->call->version == STATE_FIRST_VERSION;
-    for (int key = 0; key < KEYS; key++)
-        is_first &= !present(d->state->rows[key]);
-    return is_first;
-}
-
 uint64_t sketch_index(const struct sketch *d)
 {
     const struct commit *latest = cluster_at(d->call->node->cluster, d->call->ended_at);
     if (sketch_merges(d) && latest && number_of(d->reply, "index") <= latest->version)
         return number_of(d->reply, "index");
-    return sketch_names_first_version(d) ? STATE_FIRST_VERSION : d->at ? d->at : d->commit->version;
+    return d->at ? d->at : d->commit->version;
 }
 
 /* ---- get ---- */

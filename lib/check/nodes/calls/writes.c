@@ -350,9 +350,7 @@ static json_t *model_txn(struct sketch *d)
     json_t *reply = model_conditions(d, &held);
     if (reply)
         return reply;
-    const uint64_t version =
-        sketch_names_first_version(d) ? STATE_FIRST_VERSION : d->commit->version;
-    reply = json_pack("{s:b,s:I}", "succeeded", held, "version", (json_int_t)version);
+    reply = json_pack("{s:b,s:I}", "succeeded", held, "version", (json_int_t)d->commit->version);
     EACH_IN(o, d->request, lists[!held]) {
         const char *op = string_of(o, "op");
         json_t *result = operate(d, op, o);

@@ -231,7 +231,6 @@ const struct change *sketch_read(struct sketch *d, int key);
 bool sketch_merges(const struct sketch *d); /* the reply may combine moments of several shards */
 bool sketch_on_standby(const struct sketch *d); /* it is a stale read, tried on its own standby */
 uint64_t sketch_index(const struct sketch *d);  /* the field `index` of a read */
-bool sketch_names_first_version(const struct sketch *d);
 void draw_page(struct client *c, struct call *call);
 const struct call *first_page(const struct call *call);
 void follow_pages(struct client *c, const struct call *call);

@@ -113,16 +113,6 @@ void watcher_compacted(struct watcher *w, uint64_t oldest)
     watcher_forget(w);
 }
 
-/* Format 6 serves no watch before its first key. A node without a leader may still be there. */
-bool watcher_error_passes(const struct watcher *w, const char *error, bool may_lag)
-{
-    const struct cluster *c = w->call->node->cluster;
-    bool is_early = world.plan.format < STATE_FORMAT_7 && strcmp(error, "upgrade_pending") == 0;
-    for (size_t i = 0; is_early && !may_lag && i < c->commit_count; i++)
-        is_early = c->commits[i]->version > w->version_at_start || c->commits[i]->changed == 0;
-    return is_early || error_passes(error);
-}
-
 void watcher_begins_now(struct watcher *w, uint64_t next)
 {
     if (next <= w->version_at_start)
@@ -219,7 +209,7 @@ static void take_error(struct watcher *w, json_t *body)
         watcher_compacted(w, number_of(e, "oldest"));
     } else if (strcmp(error, "cross_shard") == 0 && truth_sharded()) {
         watcher_narrow(w);
-    } else if (!watcher_error_passes(w, error, false)) {
+    } else if (!error_passes(error)) {
         violated(PROMISE_WATCHES, w->keys, "%s has ended with %s: %s", call_shown(w->call), error,
                  message);
     }

@@ -32,7 +32,6 @@ void watcher_begins_now(struct watcher *w, uint64_t next);
 size_t watcher_advance(struct watcher *w, uint64_t next, const struct change ***out);
 void watcher_compare(const struct watcher *w, const json_t *events,
                      json_t *expected); /* takes `expected` */
-bool watcher_error_passes(const struct watcher *w, const char *error, bool may_lag);
 void watcher_compacted(struct watcher *w,
                        uint64_t oldest); /* the lowest position that is accepted */
 

@@ -161,17 +161,6 @@ static json_t *model_leader(struct sketch *d)
               : sketch_refuse(d, "election: no leader");
 }
 
-/* An observation is a watch, which format 6 refuses before its first key. */
-static json_t *model_observation(struct sketch *d)
-{
-    const struct cluster *c = d->commit->cluster;
-    bool is_early = world.plan.format < STATE_FORMAT_7 &&
-                    strcmp(string_of(d->reply, "error"), "upgrade_pending") == 0;
-    for (size_t i = 0; is_early && i < c->commit_count; i++)
-        is_early = c->commits[i]->version > d->commit->version || c->commits[i]->changed == 0;
-    return is_early ? sketch_refuse(d, "upgrade_pending") : model_leader(d);
-}
-
 /* ---- the clients ---- */
 
 static struct call *ask(struct client *c, const char *kind, json_t *request, bool writes)
@@ -390,6 +379,6 @@ const struct kind etcd_lock_kinds[] = {
     {"etcd resignation", 0, BY_ETCD, ELECTION("Resign"), .model = model_as_leader},
     {"etcd leader", 1, BY_ETCD, ELECTION("Leader"), nullptr, draw_leader, .model = model_leader},
     {"etcd observation", 1, BY_ETCD, ELECTION("Observe"), nullptr, draw_observation,
-     .model = model_observation},
+     .model = model_leader},
     {},
 };

@@ -276,7 +276,7 @@ static void take_message(struct watches *s, const json_t *message)
     while (watch < s->watches + s->count && (!is_open(watch) || watch->id != id))
         watch++;
     if (has(message, "error")) {
-        if (!watcher_error_passes(s->w, string_of(message, "error"), true))
+        if (!error_passes(string_of(message, "error")))
             wrong(s, message, s->w->call->message);
         rights_judge_denial(s->w->call, string_of(message, "error"));
     } else if (has(message, "created")) {

@@ -166,15 +166,12 @@ static bool try_commit(struct commit *x, void *trial)
     struct sketch *d = &t->sketch;
     bool spans = truth_sharded() && has(call->request, "count") && crosses_border(call->keys) &&
                  (call->keys & ~x->after->owned);
-    const bool differs = call->version && !call->past && !spans && x->version != call->version;
-    if ((differs && call->version != STATE_FIRST_VERSION) ||
+    if ((call->version && !call->past && !spans && x->version != call->version) ||
         (t->applies && x->known_at < call->first->sent_at))
         return false;
     if (x->applied_at > call->ended_at && !t->cached && (x->op != COMMAND_PUT || !x->changed))
         return false;
     json_t *expected = run_model(d, call, x, t->applies);
-    const bool is_first = !t->applies && sketch_names_first_version(d);
-    d->unfit |= differs && !is_first;
     d->shares_commit = x->changed == 0 && !x->changes_leases && !x->changes_indexes;
     /* A renewal fits any entry that changes nothing, and must not be dated back to an attempt that was refused. */
     d->unfit |= t->applies && d->shares_commit && d->promise_count > 0 && call != call->first &&
@@ -189,7 +186,7 @@ static bool try_commit(struct commit *x, void *trial)
                           : t->applies && !d->shares_commit && x->cause &&
                                   (x->cause != call->first || needs_own_entry)
                               ? "that entry belongs to another call"
-                          : call->past && call->version && call->version != d->at && !is_first
+                          : call->past && call->version && call->version != d->at
                               ? "the reply names another version"
                               : nullptr;
     if (!t->nearest || (!d->unfit && (t->trouble || equal))) {

@@ -27,6 +27,13 @@ static void await_version_clock(void)
         os_sleep_until(world.lost_at + WALL_SHIFT_MS * OS_MS + OS_S);
 }
 
+/* Upgrades a new cluster, which can join another only in format 7. */
+static void prepare_join(const struct cluster *c)
+{
+    if (world.plan.format < STATE_FORMAT_7 && !c->in_store)
+        ctl(cluster_urls(c), "upgrade");
+}
+
 /* ---- mirrors ---- */
 
 static bool start_mirror(struct prng *p)
@@ -36,6 +43,8 @@ static bool start_mirror(struct prng *p)
     standby = standby ? standby : with_role(MIRROR_COPYING, true);
     if (!source || !standby)
         return false;
+    if (!one_in(p, 4))
+        prepare_join(standby);
     standby->source = source;
     source->source = source->restored && !source->has_served ? source->source : standby;
     ctl(cluster_urls(source), "mirror start --to %s --wait %s", cluster_urls(standby),
@@ -103,6 +112,8 @@ static bool move(struct prng *p)
         end = start + (int)between(p, 1, 3) * BORDER_KEYS;
     if (!target || (owned_by(target) & KEY(start)))
         return false;
+    if (!one_in(p, 4))
+        prepare_join(target);
     EACH_CLUSTER(source) {
         if (!(owned_by(source) & KEY(start)))
             continue;
@@ -232,6 +243,7 @@ void clusters_prove_progress(void)
          mirrors ? spare->role != MIRROR_STANDBY : !spare->in_store || !owned_by(spare);
          operator_waits(began,
                         mirrors ? "a mirror cannot be started" : "a range cannot be moved")) {
+        prepare_join(spare);
         ctl(cluster_urls(source), "%s --to %s --wait 10s",
             mirrors ? "mirror start" : text("shard move --start=%s --force", border(KEYS / 2)),
             cluster_urls(spare));
