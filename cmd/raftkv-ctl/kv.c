@@ -138,6 +138,9 @@ static int run_put(struct ctl *c, int argc, const char *const *argv)
     const int position = command_of_put(own, argc, argv);
     const char *const *command = position > 0 ? argv + position : nullptr;
     argc = position > 0 ? own : argc;
+    if (argc > 2 && !put_file && child_own_operands(argc, argv) == 1)
+        return command_usage(c->command, "the value is missing before --; to run a command, give "
+                                         "--ttl DUR KEY VALUE -- CMD");
     if (argc > 2)
         return command_usage(c->command, "unexpected argument \"%.64s\"; expected %s", argv[2],
                              c->command->usage);
@@ -191,7 +194,8 @@ const struct ctl_command put_command = {
             .footer =
                 "A VALUE of - reads standard input, except after --. In scripts, use\n"
                 "put -- \"$key\" \"$value\" or put --file - -- \"$key\".\n"
-                "With --ttl and CMD, the key is kept while CMD runs, and deleted at the end.\n\n"
+                "With --ttl and CMD, the key is kept while CMD runs, and deleted at the end.\n"
+                "If the key exists without a lease, it is left alone, and CMD is not run.\n\n"
                 "  raftkv-ctl put greeting hello\n"
                 "  raftkv-ctl put page - <index.html\n"
                 "  raftkv-ctl put --ttl 10s svc/web/a 10.0.0.9:80 -- ./server\n",

@@ -10,6 +10,7 @@
 enum {
     ROUND_MAX_MS = 10000, /* a deleted key returns within this time, however long its TTL is */
     RETRY_MS = 250,
+    CLAIMS_MAX = 100, /* in one round, each of which fails only if another write has succeeded */
 };
 
 void registration_init(struct registration *r, struct slice key, struct slice value,
@@ -34,43 +35,58 @@ static int extend_lease(struct lock_holder *h, struct client *c, struct client_r
     return code;
 }
 
-/* Sets `lease` to 0 if the key has none. */
-static int read_lease(struct client *c, struct slice key, struct client_reply *reply,
-                      uint64_t *lease, struct err *err)
+/* Sets `lease` to 0 if the key has none, and `version` too if it is absent. */
+static int read_key(struct client *c, struct slice key, struct client_reply *reply,
+                    uint64_t *version, uint64_t *lease, struct err *err)
 {
     struct reply_item item;
+    *version = *lease = 0;
     int code = client_get(c, key, false, reply, err);
     if (code != 0)
-        return code;
+        return code == ERR_NOT_FOUND ? 0 : code;
     if (reply_item_decode(reply_body(reply), &item, err) != 0)
         return err_reword(err, ERR_INTERNAL, err, "invalid reply from %s: %s", reply->endpoint,
                           err->text);
+    *version = item.version;
     *lease = item.lease;
     reply_item_release(&item);
     return 0;
 }
 
-/* The first round reads the key too, so that a missing right to read is noticed before anything is written. */
+/* Makes the key ours, if it may be replaced. The write requires the version that was read, because a key gains or loses a lease
+ * only with a new version. */
+static int claim_key(struct registration *r, struct client *c, struct client_reply *reply,
+                     struct err *err)
+{
+    const struct lock_holder *h = &r->hold;
+    for (unsigned i = 0; i < CLAIMS_MAX; i++) {
+        uint64_t version, lease;
+        int code = read_key(c, h->key, reply, &version, &lease, err);
+        if (code != 0 || lease == h->lease)
+            return code;
+        if (version > 0 && r->written)
+            return err_set(err, ERR_PRECONDITION_FAILED, "another writer has replaced the key");
+        if (version > 0 && lease == 0)
+            return err_set(err, ERR_PRECONDITION_FAILED,
+                           "the key exists and is permanent, and a registration would destroy it; "
+                           "choose another key, or delete this one first");
+        code = client_put_leased(c, h->key, r->value, (struct client_life){.lease = h->lease},
+                                 version > 0 ? CONDITION_VERSION : CONDITION_ABSENT, version, reply,
+                                 err);
+        r->restored = code == 0;
+        if (code != ERR_PRECONDITION_FAILED || reply_fence_failed(reply_body(reply)))
+            return code;
+    }
+    return err_set(err, ERR_PRECONDITION_FAILED, "another writer keeps changing the key");
+}
+
 int registration_refresh(struct registration *r, struct client *c, struct client_reply *reply,
                          struct err *err)
 {
-    struct lock_holder *h = &r->hold;
-    uint64_t lease = 0;
     r->restored = false;
     client_read_latest(c);
-    int code = extend_lease(h, c, reply, err);
-    if (code != 0)
-        return code;
-    code = read_lease(c, h->key, reply, &lease, err);
-    if (code != 0 && code != ERR_NOT_FOUND)
-        return code;
-    if (lease != h->lease) {
-        if (code == 0 && r->written)
-            return err_set(err, ERR_PRECONDITION_FAILED, "another writer has replaced the key");
-        code = client_put_leased(c, h->key, r->value, (struct client_life){.lease = h->lease},
-                                 r->written ? CONDITION_ABSENT : CONDITION_NONE, 0, reply, err);
-        r->restored = code == 0;
-    }
+    int code = extend_lease(&r->hold, c, reply, err);
+    code = code ? code : claim_key(r, c, reply, err);
     r->written |= code == 0;
     return code;
 }

@@ -4,7 +4,8 @@
  *
  * The key is ours while it has our lease. The lease is granted before the key is written, so that this can be
  * told even after a write with an unknown outcome, and so that revoking it cannot delete the key of another
- * writer. Only the first write replaces such a key, so two registrations of one key do not alternate.
+ * writer. Only the first write replaces such a key, so two registrations of one key do not alternate. No write
+ * replaces a permanent key, which is one without a lease, because its value would be lost when the registration ends.
  */
 #ifndef RAFTKV_CLIENT_REGISTRATION_H
 #define RAFTKV_CLIENT_REGISTRATION_H
@@ -24,8 +25,8 @@ struct registration {
 void registration_init(struct registration *r, struct slice key, struct slice value,
                        uint64_t ttl_ms, void (*changed)(void *argument), void *argument);
 /* One round: renews or grants the lease, reads the key, and writes it if necessary. Fails with
- * ERR_PRECONDITION_FAILED if another writer has the key, or if a fence of the client does not hold. The
- * client's reads become linearizable. */
+ * ERR_PRECONDITION_FAILED if the key is permanent or another writer has taken it, or if a fence of the client does
+ * not hold. The client's reads become linearizable. */
 [[nodiscard]] int registration_refresh(struct registration *r, struct client *c,
                                        struct client_reply *reply, struct err *err);
 /* Whether that failure is due to an outage. */

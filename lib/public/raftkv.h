@@ -324,10 +324,11 @@ void raftkv_follow_free(raftkv_follow *follow);
 
 /* ---- registrations ---- */
 
-/* Writes the key with a lease, replacing any value, and keeps it from a background thread. That
- * renews the lease, and writes the key again whenever it is absent, such as after an outage. A key
- * that someone else has overwritten is left alone while it exists. If the first write fails, there
- * is no registration. raftkv_interrupt ends this call. The registration may outlive the handle. */
+/* Writes the key with a lease, and keeps it from a background thread. That renews the lease, and
+ * writes the key again whenever it is absent, such as after an outage. The first write replaces a
+ * key that has a lease, and gives RAFTKV_CONDITION_FAILED for one that has none. A key that someone
+ * else has overwritten is left alone while it exists. If the first write fails, there is no
+ * registration. raftkv_interrupt ends this call. The registration may outlive the handle. */
 int raftkv_register(raftkv *kv, const void *key, size_t key_len, const void *value,
                     size_t value_len, uint64_t ttl_ms, raftkv_registration **registration);
 /* Returns RAFTKV_OK if the last renewal has found the key in place and its lease still lasts.

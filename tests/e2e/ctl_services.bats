@@ -129,10 +129,13 @@ serve() { # VALUE [OPTION…]
     value_is k --
     run -2 ctl put k v -- touch ran
     run -2 ctl put --ttl 1h k v touch ran
+    run -2 ctl put --ttl 1h k -- touch ran
+    assert_output --partial 'the value is missing before --'
     run -2 ctl put --ttl 1h -- k v touch ran
     run -2 ctl put --ttl 1h --if-absent k v -- touch ran
     run -2 ctl put --ttl 1h '' v -- touch ran
     run -3 ctl put --ttl 1h --if absent=1 k v -- touch ran
+    assert_output --partial 'the fence on "absent"'
     run -127 ctl put --ttl 1h k v -- ./absent
     [ ! -e ran ]
     value_is k --
@@ -152,6 +155,73 @@ serve() { # VALUE [OPTION…]
     kill -TERM "$(<pid)"
     ends_with 143
     value_is svc/a theirs
+}
+
+spares_permanent_keys() { # DATA_FORMAT
+    local port change
+    one_node --data-format "$1"
+    ctl put k precious
+    run -3 ctl put --ttl 1h k v -- touch ran
+    assert_output --partial 'the key exists and is permanent'
+    assert_equal "$(ctl lease list -o json | grep -c ttl)" 0
+    value_is k precious
+    ctl put --ttl 1h k earlier
+    run -0 ctl put --ttl 1h k v -- raftkv-ctl get k
+    assert_output v
+    run -1 ctl get k
+    ctl put --ttl 1h k v -- raftkv-ctl put k v
+    value_is k v
+
+    # Another write comes between the read and the write, of a key that was absent or had a lease.
+    free_port port
+    in_background heard /usr/bin/python3 -B "$REPO/tests/e2e/between.py" 'hold:PUT /kv/:go' "$port" "$(port_of node1)"
+    await grep -qs ready heard
+    has_asked() { (($(grep -c asked heard) > asked)); }
+    overtaken() { # STATUS COMMAND…
+        rm -f go
+        asked=$(grep -c asked heard || true)
+        in_background out raftkv-ctl --endpoints "127.0.0.1:$port" put --ttl 1h k v -- touch ran
+        await has_asked
+        ctl "${@:2}"
+        touch go
+        ends_with "$1"
+    }
+    for change in 'delete k' 'put --ttl 1h k earlier'; do
+        # shellcheck disable=SC2086 # it has several words
+        ctl $change
+        overtaken 3 put k precious
+        grep -q 'is permanent' out
+        value_is k precious
+    done
+    [ ! -e ran ]
+    ctl put --ttl 1h k earlier
+    overtaken 0 delete k
+    overtaken 0 put --ttl 1h k rival
+    run -1 ctl get k
+}
+
+@test "put with CMD: it replaces a key with a lease, but never a permanent one" {
+    spares_permanent_keys 7
+}
+
+# bats test_tags=full
+@test "put with CMD: so it does in data format 6" {
+    spares_permanent_keys 6
+}
+
+# bats test_tags=full
+@test "put with CMD: a permanent key that is found after an outage is spared, and CMD goes on" {
+    one_node
+    ctl put svc/a precious
+    kill_node node1
+    in_background out raftkv-ctl put --ttl 1s --timeout 1s svc/a v -- sh -c 'touch runs; until [ -e over ]; do sleep 0.05; done; touch ended'
+    await test -e runs
+    restart_node node1
+    await grep -q 'is permanent' out
+    touch over
+    ends_with 3
+    [ -e ended ]
+    value_is svc/a precious
 }
 
 # bats test_tags=full

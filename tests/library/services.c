@@ -145,8 +145,12 @@ static void test_registration(raftkv *kv)
     gives(raftkv_register(kv, TEXT("r/a"), TEXT("v"), 0, &r), INVALID);
     gives(raftkv_register(kv, TEXT(""), TEXT("v"), TTL_MS, &r), INVALID);
     put(kv, "r/a", "former");
+    gives(raftkv_register(kv, TEXT("r/a"), TEXT("ours"), TTL_MS, &r), CONDITION_FAILED);
+    has_str(raftkv_message(kv), "is permanent", "a key without a lease is refused");
+    ok(!r && has_value(kv, "r/a", "former"), "and left alone");
+    gives(raftkv_delete(kv, TEXT("r/a"), nullptr, nullptr), OK);
     gives(raftkv_register(kv, TEXT("r/a"), TEXT("ours"), TTL_MS, &r), OK);
-    ok(has_value(kv, "r/a", "ours"), "the first write replaces a key");
+    ok(has_value(kv, "r/a", "ours"), "the first write creates the key");
     must(raftkv_follow_open(kv, TEXT("r/"), nullptr, &f) == RAFTKV_OK);
 
     const uint64_t lease = await_key(f, 0);

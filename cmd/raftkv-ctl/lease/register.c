@@ -14,7 +14,8 @@ struct registrar {
     char shown[SHOWN_KEY_BYTES];
     struct registration kept;
     int told; /* the trouble that was reported last, with ERR_UNREACHABLE for any outage; 0: none */
-    bool unsure; /* a write has had an unknown outcome */
+    bool unsure;  /* a write has had an unknown outcome */
+    bool refused; /* a round has found a key that it may not replace, or a fence that fails */
 };
 
 /* Reports each kind of trouble once, and then its end. */
@@ -33,6 +34,7 @@ static void note_round(void *registrar)
         ctl_note("put %s: the key is renewed again", r->shown);
     r->told = kind;
     r->unsure |= trouble->code == ERR_UNKNOWN;
+    r->refused |= trouble->code == ERR_PRECONDITION_FAILED;
 }
 
 static void *keep(void *registrar)
@@ -95,7 +97,8 @@ static int supervise(struct registrar *r, struct job *job)
     if (r->kept.written)
         return status;
     ctl_note("put %s: no write of the key was acknowledged while the command ran", r->shown);
-    return status != 0 ? status : err_exit_status(r->unsure ? ERR_UNKNOWN : ERR_UNREACHABLE);
+    const int cause = r->refused ? ERR_PRECONDITION_FAILED : ERR_UNREACHABLE;
+    return status != 0 ? status : err_exit_status(r->unsure ? ERR_UNKNOWN : cause);
 }
 
 int register_run(struct ctl *c, const char *key, struct slice value, uint64_t ttl_ms,
