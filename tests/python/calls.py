@@ -172,7 +172,10 @@ class Data(Case):
             (TypeError, "not awaited", lambda: kv.follow(key, on_change=asyncio.sleep)),
             (ValueError, "ttl", lambda: kv.lock(key, ttl=math.nan)),
             (ValueError, "wait", lambda: kv.lock(key, wait=-1)),
-            (ValueError, "LIMIT", lambda: list(kv.scan(key, limit=0))),
+            (ValueError, "^limit must be from 1 ", lambda: list(kv.scan(key, limit=0))),
+            (ValueError, "^page_size must be from 1 ", lambda: list(kv.scan(key, page_size=0))),
+            (ValueError, "^since must be from 0 ", lambda: kv.watch(key, since=2**64 - 1)),
+            (ValueError, "^ttl and lease ", lambda: kv.put(key, "", ttl=1, lease=1)),
             (ValueError, "NUL", lambda: raftkv.connect(token="a\0b")),
             (ValueError, "timeout", lambda: raftkv.connect(timeout=2**32 / 1000 + 1)),
             (ValueError, "empty", lambda: raftkv.connect([])),
@@ -233,6 +236,16 @@ class Coordination(Case):
             self.assertEqual([watch.next(PATIENCE).type == "put" for _ in range(3)], [True, False, True])
         self.assertIsNone(self.text(""))
         self.assertRaises(raftkv.ClosedError, registration.check)
+
+    def test_a_registration_spares_a_permanent_key_and_replaces_one_with_a_lease(self) -> None:
+        self.kv.put(self.p, "precious")
+        self.assertRaisesRegex(raftkv.ConditionFailedError, "is permanent", self.kv.register, self.p, "here")
+        self.assertEqual(self.text(""), "precious")
+        self.kv.put(self.p, "earlier", ttl=3600)
+        with self.kv.register(self.p, "here"):
+            self.assertEqual(self.text(""), "here")
+            self.kv.put(self.p, "here")
+        self.assertEqual(self.text(""), "here")
 
     def test_a_lock_excludes_others_and_fences_its_writes(self) -> None:
         with self.kv.lock(self.p + "lock") as lock:

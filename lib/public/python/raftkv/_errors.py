@@ -1,5 +1,7 @@
 """The exceptions, one for each status of libraftkv."""
 
+import re
+
 
 class Error(Exception):
     """The base of all exceptions of this package."""
@@ -133,6 +135,17 @@ BY_STATUS: dict[int, type[Error]] = {
 }
 
 
+# The keyword of any other option is its name in lower case.
+KEYWORDS = {"TTL_MS": "ttl", "FROM": "since"}
+
+
+def _with_keywords(text: str) -> str:
+    """Rewords a message about options, which has no text of the user's, with the names of Python's arguments."""
+    if not (about := re.fullmatch(r"(?:an option could not be set: )?(RAFTKV_OPT_.*)", text)):
+        return text
+    return re.sub(r"RAFTKV_OPT_(\w+)", lambda name: KEYWORDS.get(name[1], name[1].lower()), about[1])
+
+
 def error_of(status: int, message: bytes) -> Error:
     # A later library may add statuses, and none of them stands for a write that may have been applied.
-    return BY_STATUS.get(status, NotAppliedError)(message.decode(errors="replace"))
+    return BY_STATUS.get(status, NotAppliedError)(_with_keywords(message.decode(errors="replace")))
