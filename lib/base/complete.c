@@ -142,19 +142,40 @@ static const char *next_in_form(const struct completion *c, char *form)
     return nullptr;
 }
 
-static void offer_operand(struct line *l)
+/* Returns whether a form of a usage line begins with an option that has been given. */
+static bool is_chosen(const struct line *l, const char *form)
+{
+    form += strspn(form, " ");
+    if (strncmp(form, "--", 2) != 0)
+        return false;
+    const struct slice name = slice_of(form + 2, strcspn(form + 2, " "));
+    for (size_t i = 0; i < l->given_count; i++)
+        if (slice_compare(name, slice_str(l->given[i]->name)) == 0)
+            return true;
+    return false;
+}
+
+static void offer_forms(struct line *l, bool chosen)
 {
     char *usage = mem_strdup(l->c.command->usage), *rest = usage;
     const char *offered = "";
-    l->c.dashes = l->ended;
     for (char *form; !l->c.kind && (form = strsep(&rest, "|")) != nullptr;) {
-        const char *what = next_in_form(&l->c, form);
+        const char *what = is_chosen(l, form) == chosen ? next_in_form(&l->c, form) : nullptr;
         if (what && strcmp(what, offered) != 0) {
             offer_for(l, what);
             offered = what;
         }
     }
     mem_free(usage);
+}
+
+/* The form that an option has chosen comes first, because an answer has either words or files. */
+static void offer_operand(struct line *l)
+{
+    l->c.dashes = l->ended;
+    offer_forms(l, true);
+    if (l->c.offers.len == 0)
+        offer_forms(l, false);
 }
 
 /* ---- the line ---- */
