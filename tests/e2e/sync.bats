@@ -205,6 +205,18 @@ refused() { # FILE CONTENTS MESSAGE [OPTION…]
     assert_equal "$(at a dump p/ | jq -cs from_entries)" '{"p/z":"old"}'
 }
 
+@test "completion offers keys after --from-prefix, and files where no key fits" {
+    raftkv-ctl put to/a 1
+    run -0 raftkv-ctl __complete sync --from-prefix from/ t
+    assert_output $'words\nto/a'
+    run -0 raftkv-ctl __complete sync --from-prefix from/ ./
+    assert_output files
+    run -0 raftkv-ctl __complete sync --from-prefix from/ all.jsonl t
+    assert_output $'words\nto/a'
+    run -0 raftkv-ctl __complete sync t
+    assert_output files
+}
+
 @test "a sync that skips a link is incomplete" {
     save in/a 1
     ln -s a in/link
@@ -214,23 +226,58 @@ refused() { # FILE CONTENTS MESSAGE [OPTION…]
     run -3 raftkv-ctl sync in p/ --dry-run
 }
 
-@test "keys that cannot be files are left out of a folder, and survive its sync" {
-    for key in p/ p/../escape p//abs p/.git/hook p/a p/a/b p/dir/ "p/$(printf %0256d 0)" $'p/new\nline' p/linked/x; do
+@test "dump --to-dir writes nothing if a permanent key cannot be a file" {
+    raftkv-ctl put p/db v
+    for key in p/db/host p/ p/../escape p//abs p/.git/hook p/dir/ "p/$(printf %0256d 0)" "p$(printf '/%d' {1..65})"; do
         raftkv-ctl put "$key" v
+        run -2 raftkv-ctl dump p/ --to-dir out --yes
+        assert_line --index 0 --regexp "\"${key:0:20}.* cannot be a file, because "
+        assert_line --index 1 --regexp 'nothing was written, .* lack 1 of the keys; .* without --to-dir'
+        [ ! -e out ]
+        raftkv-ctl delete "$key"
     done
     raftkv-ctl load - <<<'{"key":"p/nul\u0000","value":"v"}'
-    raftkv-ctl put --ttl 1h p/lock 1
+    raftkv-ctl put p/db/host v
+    save out/db old
+    run -2 raftkv-ctl dump p/ --to-dir out --yes
+    assert_output --partial 'lack 2 of the keys'
+    assert_equal "$(ls -A out) $(<out/db)" 'db old'
+    raftkv-ctl dump p/ >all.jsonl
+    raftkv-ctl sync all.jsonl p/ --dry-run
+}
+
+@test "keys with a lease, and keys that cannot be files, survive the sync of a folder" {
+    for key in p/a $'p/new\nline' p/linked/x; do raftkv-ctl put "$key" v; done
+    for key in p/lock p/.lock p/linked; do raftkv-ctl put --ttl 1h "$key" 1; done
+    run -3 --separate-stderr raftkv-ctl dump p/ --to-dir out -o json
+    assert_output '{"written":3,"unchanged":0,"skipped":3,"surplus":0}'
+    assert_equal "$(find out -type f -print0 | sort -z | tr '\0' '\n')" $'out/a\nout/linked/x\nout/new\nline'
+    for key in p/ p/../escape p//abs p/.git/hook p/a/b p/dir/ "p/$(printf %0256d 0)"; do raftkv-ctl put "$key" v; done
+    raftkv-ctl load - <<<'{"key":"p/nul\u0000","value":"v"}'
     before=$(raftkv-ctl dump | jq -c '[.key, .version]')
-    mkdir area
-    run -3 --separate-stderr raftkv-ctl dump p/ --to-dir area/out -o json
-    assert_output '{"written":3,"unchanged":0,"skipped":9,"surplus":0}'
-    assert_equal "$(find area -type f | sort)" $'area/out/a\narea/out/linked/x\narea/out/new\nline'
-    rm -r area/out/linked
-    ln -s elsewhere area/out/linked
-    mkfifo area/out/pipe
-    run -3 raftkv-ctl sync area/out p/ --yes
+    rm -r out/linked
+    ln -s elsewhere out/linked
+    mkfifo out/pipe
+    save out/.git/hook other
+    run -3 raftkv-ctl sync out p/ --yes
     assert_line 'no key was written; 2 unchanged'
     assert_equal "$(raftkv-ctl dump | jq -c '[.key, .version]')" "$before"
+}
+
+@test "a folder that lacks a file at the end of its dump is no source, nor is a part of it" {
+    for key in p/a p/sub/b p/sub/c; do raftkv-ctl put "$key" v; done
+    raftkv-ctl dump p/ --to-dir out
+    save out/a old
+    { wait_until 30 grep -qs 'Type yes' screen && rm out/sub/b && echo yes; } |
+        SHELL=$BASH script -qfec 'set -m; raftkv-ctl dump p/ --to-dir out; echo "status $?"' screen
+    grep -q 'the folder is incomplete: no file has the name "sub/b"' screen
+    grep -q 'status [1-9]' screen
+    for part in '' sub/; do
+        run -2 raftkv-ctl sync "out/$part" "p/$part" --yes
+        assert_output --partial 'repeat that dump'
+    done
+    raftkv-ctl dump p/ --to-dir out
+    raftkv-ctl sync out/sub p/sub/ --dry-run
 }
 
 @test "dump --to-dir follows no link, asks before it replaces a file, and deletes none" {

@@ -3,6 +3,7 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -138,9 +139,28 @@ static int read_directory(struct walk *w, int fd, unsigned depth, struct err *er
     return code;
 }
 
+/* A part of an unfinished dump is unfinished too. */
+static int check_ancestors(const char *path, struct err *err)
+{
+    char above[PATH_MAX + sizeof(FOLDER_UNFINISHED)];
+    if (!realpath(path, above))
+        return 0; /* the walk reports a folder that cannot be read */
+    for (char *slash; (slash = strrchr(above, '/')); *slash = '\0') {
+        memcpy(slash + 1, FOLDER_UNFINISHED, sizeof(FOLDER_UNFINISHED));
+        if (access(above, F_OK) == 0)
+            return err_set(err, ERR_USAGE,
+                           "the file %s exists, so a dump has not written all keys; repeat that "
+                           "dump",
+                           above);
+    }
+    return 0;
+}
+
 int folder_read(const char *path, struct key_set *files, struct key_set *skipped, struct err *err)
 {
     struct walk w = {.files = files, .skipped = skipped};
+    if (skipped && check_ancestors(path, err) != 0)
+        return err->code;
     buf_init(&w.path, LIMIT_KEY_BYTES);
     buf_init(&w.value, LIMIT_VALUE_BYTES_CEILING + 1);
     int code = read_directory(&w, open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC), 0, err);

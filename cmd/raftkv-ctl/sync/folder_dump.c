@@ -2,6 +2,9 @@
  * dump --to-dir. It reads all keys and examines all their places before it writes. Each directory is opened relative to its
  * parent and without following links, and a file is replaced by a rename, so neither a symbolic nor a hard link leads out of
  * the folder. It deletes nothing, because a wrong DIR would then lose files that no history has.
+ *
+ * A sync deletes the keys that a folder lacks. The folder therefore gets every permanent key, or it is not written, or it keeps
+ * the file FOLDER_UNFINISHED. Only keys with a lease are left out, which a sync never deletes.
  */
 #include <errno.h>
 #include <fcntl.h>
@@ -25,6 +28,7 @@ struct folder_dump {
     int root;
     struct key_set keys; /* those are marked whose files must be written */
     uint64_t created, replaced, left_out, surplus;
+    uint64_t unlisted; /* the keys whose names the folder did not list at the start */
     struct buf bytes;
 };
 
@@ -33,16 +37,19 @@ static int read_keys(struct ctl *c, struct folder_dump *d, struct err *err)
     char shown[SHOWN_KEY_BYTES];
     struct rows rows = {.c = c, .keys.name = d->keys.prefix, .at = CLIENT_NOW};
     const struct row *row;
+    uint64_t unfit = 0;
     int code;
     while ((code = rows_next(&rows, &row, err)) == 0 && row) {
         const struct slice name = key_set_name(&d->keys, row->key);
-        /* A sync would make the key permanent, and it may be a lock. */
-        const char *flaw = row->lease ? "it has a lease" : folder_flaw_of_name(name);
+        const char *flaw = folder_flaw_of_name(name);
         if (!flaw && key_set_find_parent(&d->keys, row->key))
             flaw = FOLDER_PARENT_IS_KEY;
-        d->left_out += flaw != nullptr;
-        if (flaw) {
-            ctl_note("dump: %s is left out, because %s", shown_bytes(row->key, shown), flaw);
+        if (row->lease) { /* a sync would make the key permanent, and it may be a lock */
+            d->left_out++;
+            ctl_note("dump: %s is left out, because it has a lease", shown_bytes(row->key, shown));
+        } else if (flaw) {
+            unfit++;
+            ctl_note("dump: %s cannot be a file, because %s", shown_bytes(row->key, shown), flaw);
         } else if (!key_set_add(&d->keys, name, row->value, err)) {
             code = ERR_TOO_LARGE;
             break;
@@ -51,6 +58,12 @@ static int read_keys(struct ctl *c, struct folder_dump *d, struct err *err)
     if (code == 0 && rows.count == 0)
         code = err_set(err, ERR_NOT_FOUND, "no key begins with %s",
                        shown_bytes(d->keys.prefix, shown));
+    if (code == 0 && unfit > 0)
+        code = err_set(err, ERR_USAGE,
+                       "nothing was written, because the folder would lack %" PRIu64
+                       " of the keys; rename or delete them, or dump without --to-dir to a file, "
+                       "which sync reads too",
+                       unfit);
     rows_release(&rows);
     return code;
 }
@@ -179,6 +192,7 @@ static int name_surplus(struct folder_dump *d, struct err *err)
         if (!key_set_find(&d->keys, files.rows[i]->key) && d->surplus++ < SURPLUS_NAMED_MAX)
             ctl_note("dump: the file %s is not a part of the dump, and is left alone",
                      shown_bytes(key_set_name(&files, files.rows[i]->key), shown));
+    d->unlisted = d->keys.count - (files.count - d->surplus);
     key_set_release(&files);
     return code ? err_prefix(err, "nothing was written: %s", d->path) : 0;
 }
@@ -191,15 +205,33 @@ static int confirm_replacing(const struct folder_dump *d, struct err *err)
     return d->replaced > 0 ? confirm_quietly(err, text, true) : 0;
 }
 
+/* A file system may take two names for one, as by ignoring case, and another program may have removed a file meanwhile. */
+static int check_complete(const struct folder_dump *d, struct err *err)
+{
+    char shown[SHOWN_KEY_BYTES];
+    struct key_set files = {.prefix = d->keys.prefix};
+    int code = folder_read(d->path, &files, nullptr, err);
+    for (size_t i = 0; code == 0 && i < d->keys.count; i++)
+        if (!key_set_find(&files, d->keys.rows[i]->key))
+            code = err_set(err, ERR_IO,
+                           "no file has the name %s; it was removed, or the file system changes "
+                           "names or ignores their case",
+                           shown_bytes(key_set_name(&d->keys, d->keys.rows[i]->key), shown));
+    key_set_release(&files);
+    return code ? err_prefix(err, "the folder is incomplete") : 0;
+}
+
 static int write_files(struct folder_dump *d, struct err *err)
 {
-    if (d->created + d->replaced > 0 &&
+    if (d->created + d->replaced + d->unlisted > 0 &&
         ((mknodat(d->root, FOLDER_UNFINISHED, S_IFREG | 0666, 0) != 0 && errno != EEXIST) ||
          !durable_sync_directory(d->path)))
         return err_errno(err, ERR_IO, errno, "cannot write to %s", d->path);
     const int code = visit_files(d, true, err);
     if (code != 0 || faccessat(d->root, FOLDER_UNFINISHED, F_OK, AT_SYMLINK_NOFOLLOW) != 0)
         return code;
+    if (check_complete(d, err) != 0)
+        return err->code;
     if (!durable_sync_file_system(d->root) || unlinkat(d->root, FOLDER_UNFINISHED, 0) != 0)
         return err_errno(err, ERR_IO, errno, "cannot write to %s", d->path);
     return 0;
