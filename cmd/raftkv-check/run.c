@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "cmd/raftkv-check/check.h"
+#include "cmd/raftkv-check/cluster_options.h"
 #include "cmd/raftkv-check/run_series.h"
 #include "lib/base/prng.h"
 #include "lib/check/run/fault/schedule.h"
@@ -39,16 +40,7 @@ static uint64_t data_format, shards, moves, switches;
 static bool upgrade, mirror, promote;
 
 static const struct opt options[] = {
-    {
-        .name = "nodes",
-        .type = OPT_UINT,
-        .value = &nodes,
-        .argument = "N",
-        .help = "number of nodes to start",
-        .min = 1,
-        .max = RUN_NODES_MAX,
-        .fallback = "3",
-    },
+    NODES_OPTION(.value = &nodes, .max = RUN_NODES_MAX, .fallback = "3"),
     {
         .name = "node-program",
         .type = OPT_STRING,
@@ -73,21 +65,10 @@ static const struct opt options[] = {
         .words = workload_words,
         .fallback = "register",
     },
-    {
-        .name = "faults",
-        .type = OPT_STRING,
-        .value = &faults_text,
-        .argument = "NAME,…",
-        .help = "faults to inject, or none; NAME+NAME injects both at once",
-        .fallback = USUAL_FAULTS "; none with --endpoints",
-    },
-    {
-        .name = "seed",
-        .type = OPT_STRING,
-        .value = &seed_text,
-        .argument = "N",
-        .help = "random seed for the fault schedule and the load",
-    },
+    FAULTS_OPTION(.value = &faults_text,
+                  .help = "faults to inject, or none; NAME+NAME injects both at once",
+                  .fallback = USUAL_FAULTS "; none with --endpoints"),
+    SEED_OPTION(.value = &seed_text, .help = "random seed for the fault schedule and the load"),
     {
         .name = "time",
         .type = OPT_DURATION,

@@ -17,6 +17,7 @@
 #include <unistd.h>
 
 #include "cmd/raftkv-check/check.h"
+#include "cmd/raftkv-check/cluster_options.h"
 #include "lib/base/process/child.h"
 #include "lib/base/process/guard.h"
 #include "lib/check/run/temporary.h"
@@ -33,36 +34,16 @@ static bool etcd;
 static const char *faults_text, *seed_text;
 
 static const struct opt options[] = {
-    {
-        .name = "nodes",
-        .type = OPT_UINT,
-        .value = &nodes,
-        .argument = "N",
-        .help = "number of nodes to start",
-        .min = 1,
-        .max = TEMPORARY_NODES_MAX,
-        .fallback = "1; 3 with --faults",
-    },
+    NODES_OPTION(.value = &nodes, .max = TEMPORARY_NODES_MAX, .fallback = "1; 3 with --faults"),
     {
         .name = "etcd",
         .type = OPT_FLAG,
         .value = &etcd,
         .help = "also serve etcd's API, at ETCDCTL_ENDPOINTS",
     },
-    {
-        .name = "faults",
-        .type = OPT_STRING,
-        .value = &faults_text,
-        .argument = "NAME,…",
-        .help = "faults to inject while CMD runs; NAME+NAME injects both at once",
-    },
-    {
-        .name = "seed",
-        .type = OPT_STRING,
-        .value = &seed_text,
-        .argument = "N",
-        .help = "random seed for the fault schedule",
-    },
+    FAULTS_OPTION(.value = &faults_text,
+                  .help = "faults to inject while CMD runs; NAME+NAME injects both at once"),
+    SEED_OPTION(.value = &seed_text, .help = "random seed for the fault schedule"),
 };
 
 static void say(const char *line)
