@@ -132,7 +132,7 @@ part_gray = $(use_etcd35) && tests/run/gray.sh $(checker) $(BUILD)/etcd-3.5/root
 part_buckets = S3_SERVER=seaweedfs $(usual_programs) tests/etcd/run.sh buckets.sh && \
 	S3_SERVER=rclone $(usual_programs) tests/etcd/run.sh buckets.sh
 part_chart = $(usual_programs) tests/etcd/run.sh --dropin --members 3 chart.sh
-part_firefox = $(call run_e2e,E2E_BROWSER=firefox $(usual_programs),!long,$(JOBS),$(call containing,visit|live_page.py,$(e2e_files)))
+part_firefox = $(call run_e2e,E2E_BROWSER=firefox $(call programs_in,$(BUILD),$(BUILD)),browser,$(JOBS),$(call tagged,browser))
 part_debian13 = tests/compat/debian13.sh $(BUILD)
 part_package = tests/deploy/package.sh $(BUILD)
 # Together these run every test with each number of I/O threads, and under each sanitizer.

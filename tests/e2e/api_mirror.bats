@@ -250,7 +250,7 @@ watch_far() { # KEY VERSION
     assert_output --partial 'has been compacted'
 }
 
-# bats test_tags=long
+# bats test_tags=long,browser
 @test "the console shows a standby's role, lag and keys, and follows a switch" {
     start_mirror
     visit standby "$FOLLOWER" "$(url_of near)"

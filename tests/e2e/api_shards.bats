@@ -45,7 +45,7 @@ start_two() { # [FLAG…]
     assert_equal "$http_status" 503
 }
 
-# bats test_tags=long
+# bats test_tags=long,browser
 @test "the console shows a move, the shards with their borders as text, and the keys of all of them" {
     local grpc=()
     start_two --enable-faults

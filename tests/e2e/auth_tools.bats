@@ -33,6 +33,7 @@ etcd_endpoints() { echo "https://$(etcd_address_of node1),https://$(etcd_address
 bench() { "$RAFTKV_BIN/raftkv-bench" -c 2 -n 20 --keys 5 -o json "$@"; }
 check() { "$RAFTKV_BIN/raftkv-check" "$@"; }
 
+# bats test_tags=browser
 @test "the page asks for a login, and shows each user what they may see" {
     local admin
     admin=$(make_user boss admin)

@@ -8,11 +8,13 @@ surveyed() { # NODE FILTER [JQ_ARGUMENT…]
     http GET "$1" /debug/cluster && jq -e "${@:2}" <<<"$http_body" >/dev/null
 }
 
+# bats test_tags=browser
 @test "a learner stops the leader, steps through the election, and sees a write thrown away" {
     three_nodes --enable-faults --election-timeout 2s
     visit learner "$LEADER"
 }
 
+# bats test_tags=browser
 @test "an operator finds no faults to inflict, and keys that stay text" {
     three_nodes --election-timeout 2s
     visit operator "$FOLLOWER" "$(pid_of "$FOLLOWER")"
@@ -20,19 +22,20 @@ surveyed() { # NODE FILTER [JQ_ARGUMENT…]
     refused 403 forbidden not_applied
 }
 
-# bats test_tags=full
+# bats test_tags=full,browser
 @test "the console names a slow disk, and marks a broken link and a slow one" {
     three_nodes --enable-faults --election-timeout 2s
     visit timings "$LEADER"
 }
 
-# bats test_tags=full
+# bats test_tags=full,browser
 @test "the console draws no healthy link to a stopped member, and keeps its picture when its own node stops" {
     three_nodes --enable-faults --election-timeout 2s
     visit stopping "$FOLLOWER" "$FOLLOWER" "$(pid_of "$FOLLOWER")"
     wait_exit "$FOLLOWER" || [ $? = 137 ]
 }
 
+# bats test_tags=browser
 @test "the console shows locks, follows keys, undoes changes and uses indexes" {
     start_node node1
     wait_ready
@@ -46,19 +49,21 @@ surveyed() { # NODE FILTER [JQ_ARGUMENT…]
     visit coordination restored
 }
 
+# bats test_tags=browser
 @test "the editor keeps bytes, typed text and leases, merges conflicts, and an undo says what it selects" {
     start_node node1
     wait_ready
     visit editing node1
 }
 
-# bats test_tags=full
+# bats test_tags=full,browser
 @test "the console loses no edit, repeats no change, and lets the user choose what to undo" {
     start_node node1
     wait_ready
     visit safety node1
 }
 
+# bats test_tags=browser
 @test "the console does not plan an undo from a node that may be behind" {
     start_cluster 2 --read-mode stale
     put node1 a old

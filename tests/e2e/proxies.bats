@@ -74,6 +74,7 @@ END
     proxy nginx -e "$dir/error.log" -c "$dir/nginx.conf"
 }
 
+# bats test_tags=browser
 @test "nginx: the console of a restored cluster works at a path without a final slash" {
     ctl backup "$dir/backup.db"
     prepare_node restored

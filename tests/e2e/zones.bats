@@ -77,6 +77,7 @@ doctor_says() { # TEXT
     refute_output --partial 'the zone west'
 }
 
+# bats test_tags=browser
 @test "the console shows zones" {
     start_node node1 --zone east
     wait_ready node1

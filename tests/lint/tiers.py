@@ -22,7 +22,7 @@ NOT_TESTS = """tests/measure tests/mutants tests/lint tests/runner tests/cov.sh 
     tests/museum/fresh.sh""".split()
 # The Makefile finds these by wildcard, for `make tools`, `make fuzz` and `make museum`.
 BY_WILDCARD = re.compile(r"tests/((support|tools|library)/[^/]+\.c|fuzz/((fuzz_|seeds)\w*\.c|run\.sh)|museum/run\.sh)")
-TAGS = {"file": {"quick"}, "test": {"quick", "full", "long", "timed"}}
+TAGS = {"file": {"quick"}, "test": {"quick", "full", "long", "timed", "browser"}}
 TAG_LINE = re.compile(r"^\s*#\s*bats\s+(file|test)_tags=(.*)\n(@test )?", re.M)
 
 
