@@ -367,6 +367,8 @@ struct replica {
     /* Leader: the last entry that may change the format, the shift or anybody's rights, and whether one waits in `write_batch`. */
     raft_index may_change_rules;
     bool rules_batched;
+    /* Leader: no entry after this one changes an administrator. It is UINT64_MAX while such a write waits in `write_batch`. */
+    raft_index may_change_administrators;
     struct replica_ticks ticks;
     /* Leader: the cluster time of the last tick that it proposed. If that was refused, the next attempt waits a while. */
     uint64_t ticked_ms;

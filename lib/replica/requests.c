@@ -109,6 +109,7 @@ static void refuse_batch(struct replica *replica)
     replica->write_batch_count = 0;
     replica->write_batch_bytes = 0;
     replica->rules_batched = false;
+    replica->may_change_administrators = raft_last_index(replica->raft);
 }
 
 void replica_requests_halt(struct replica *replica)

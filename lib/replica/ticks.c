@@ -120,6 +120,7 @@ void replica_ticks_begin(struct replica *replica)
     replica->wanted_floor_bytes = 0;
     replica->elected_ms = replica->cluster_time_ms;
     replica->may_change_rules = raft_last_index(replica->raft) - 1; /* the last one is its no-op */
+    replica->may_change_administrators = replica->may_change_rules;
 }
 
 /* A value that was replaced or deleted takes disk space until it leaves the history. The history

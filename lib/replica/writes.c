@@ -172,6 +172,11 @@ bool replica_format_settled(const struct replica *replica)
     return replica->header.format == STATE_FORMAT_LATEST || rules_settled(replica);
 }
 
+bool replica_administrators_settled(const struct replica *replica)
+{
+    return replica->applied >= replica->may_change_administrators;
+}
+
 /* Applying the write checks it again. While the rules are not settled, that check alone decides. */
 static bool has_right(struct replica *replica, const struct command *command,
                       struct replica_answer *a)
@@ -321,6 +326,9 @@ void replica_write_request(struct replica *replica, struct replica_request *r,
     if (!r->renews)
         replica_admission_paced(replica, entry_footprint(command_weight(r->entry)), now_us);
     replica->rules_batched |= changes_rules(command);
+    if (replica->auth && auth_command_changes_rights(command) &&
+        auth_check(replica->auth, command->who, AUTH_ADMIN) == 0)
+        replica->may_change_administrators = UINT64_MAX;
     TAILQ_INSERT_TAIL(&replica->write_batch, r, link);
     replica->write_batch_count++;
     replica->write_batch_bytes += entry_stored_bytes(r->entry);
@@ -454,6 +462,8 @@ void replica_writes_propose(struct replica *replica, uint64_t now_us)
     }
     while (replica->write_batch_count > 0)
         propose(replica, now_us);
+    if (replica->may_change_administrators == UINT64_MAX)
+        replica->may_change_administrators = raft_last_index(replica->raft);
     replica->proposals[1] = replica->proposals[0];
     replica->proposals[0] = raft_last_index(replica->raft);
     replica->proposed_us = now_us;

@@ -11,6 +11,10 @@ enum replica_route replica_preview_route(struct replica *replica, size_t bytes,
                                          struct replica_answer *a);
 void replica_count_refusal(struct replica *replica);
 
+/* On the leader, returns whether every entry that may change an administrator has been applied. Logins and the changes that other
+ * users make to their own credentials do not count, so those users cannot delay a change that waits for this. */
+bool replica_administrators_settled(const struct replica *replica);
+
 /* The first includes what is reserved for the writes that are not applied yet. */
 uint64_t replica_buffer_used(const struct replica *replica);
 uint64_t replica_buffer_max(const struct replica *replica);

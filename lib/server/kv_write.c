@@ -11,6 +11,7 @@
 #include "lib/kv/txn/trial.h"
 #include "lib/replica/delete_limit.h"
 #include "lib/replica/writes.h"
+#include "lib/server/auth/auth_call_internal.h"
 #include "lib/server/lease/renewal_groups_internal.h"
 #include "lib/server/txn/write_queue_internal.h"
 #include "lib/server/writers_internal.h"
@@ -276,12 +277,13 @@ void kv_write_propose(struct server *s, struct api_call *call, struct command *c
     propose(s, &w, command, 0, clock_now_us());
 }
 
-/* Makes the checks that depend on the write's place in the log: its rights, its disk space and its shard. */
+/* Makes the checks that depend on the write's place in the log: its rights, its disk space, its shard and a lockout. */
 static void admit(struct server *s, const struct kv_write *w, uint64_t now_us)
 {
     struct replica *replica = member_replica(s->member);
     struct command command = command_of(&w->call->request);
     struct replica_answer refusal;
+    struct api_error e;
     uint64_t served_revision;
     const bool large = w->class == WRITE_LARGE;
     assume_since(s, &w->call->request, &command);
@@ -300,6 +302,8 @@ static void admit(struct server *s, const struct kv_write *w, uint64_t now_us)
             fail(s, w, &refusal);
     } else if (shards_admit_write(s, &command, &served_revision) != 0) {
         fail(s, w, &(struct replica_answer){ERR_MOVING, OUTCOME_NOT_APPLIED, .retryable = true});
+    } else if (!auth_call_admits(s, &command, &e)) {
+        kv_write_failed(s, w, &e);
     } else {
         if (w->need == COMMAND_ADDS)
             member_found_space(s->member);

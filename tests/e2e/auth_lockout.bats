@@ -54,6 +54,50 @@ stays_administered() {
 @test "so it is in format 6, also through a follower" {
     start_secure_cluster 2 --data-format 6
     stays_administered
+    run -1 etcd_ctl_at "$FOLLOWER" --cacert "$CERTS/ca.crt" --user heir:secret user delete heir
+    assert_output --partial 'invalid auth management'
+}
+
+delete_as() { # WHO NODE PATH
+    as "$1" DELETE "$2" "$3"
+    echo "$http_status"
+}
+
+# Slow disks keep the first change uncommitted while the second arrives.
+only_one_of_two_resigns() {
+    local one two first second name
+    find_secure_roles
+    enable_auth
+    one=$ADMIN_TOKEN
+    two=$(make_user two admin)
+    for name in "$LEADER" "$FOLLOWER"; do
+        FOLLOWER=$name allowed @node POST /faults '{"kind":"fsync-delay","file":"raft.db","delay_ms":300}'
+    done
+    delete_as "$one" "$LEADER" /users/admin >"$BATS_TEST_TMPDIR/first" &
+    first=$!
+    delete_as "$two" "$FOLLOWER" "$(path_of "$two")" >"$BATS_TEST_TMPDIR/second" &
+    second=$!
+    wait "$first" "$second"
+    assert_equal "$(sort "$BATS_TEST_TMPDIR"/{first,second} | xargs)" '200 409'
+    as "$one" GET "$LEADER" /users
+    [ "$http_status" = 200 ] || allowed "$two" GET /users
+}
+
+@test "in format 6, only one of two administrators can resign at the same moment" {
+    start_secure_cluster 2 --data-format 6 --enable-faults --election-timeout 2s
+    only_one_of_two_resigns
+}
+
+# bats test_tags=full
+@test "a leader of this release also refuses the lockout that a member of the last release forwards" {
+    build_release "$LAST_RELEASE"
+    NODE_PROGRAM=$old_node start_secure_cluster 2 --enable-faults --election-timeout 2s
+    stop_node node1
+    start_secure_node node1 --enable-faults --election-timeout 2s
+    secure_ready node1 node2
+    secure_ctl - leader transfer node1 --tls-cert "$CERTS/node.crt" --tls-key "$CERTS/node.key"
+    assert_equal "$(secure_leader)" node1
+    only_one_of_two_resigns
 }
 
 @test "etcd's API refuses a lockout as etcd refuses the removal of root, and no API creates the name .." {

@@ -4,8 +4,7 @@
  *     a read:     catch up --> answer from this node's copy
  *     a change:   check --+--------------------------------+--> an inner API_COMMAND --> answer
  *                         +--> hash the password ----------+
- *                         +--> catch up, ask the members --+  (to enable authentication)
- *                         '--> catch up, rule out lockout -'  (in format 6, whose state machine does not)
+ *                         '--> catch up, ask the members --'  (to enable authentication)
  *
  * The node that has the client makes the secret, so only its hash reaches other members and the log. A
  * change has no session, because a repetition would carry another secret.
@@ -18,6 +17,7 @@
 #include "lib/base/hash.h"
 #include "lib/base/mem.h"
 #include "lib/base/secret.h"
+#include "lib/replica/writes.h"
 #include "lib/server/auth/auth_call_internal.h"
 #include "lib/server/auth/passwords_internal.h"
 #include "lib/server/shard/shard_internal.h"
@@ -215,6 +215,27 @@ void auth_read_serve(struct server *s, struct api_call *call)
 
 /* ---- changes ---- */
 
+bool auth_call_admits(const struct server *s, const struct command *command, struct api_error *e)
+{
+    struct auth_change change;
+    struct err err;
+    if (format_has(server_format(s), FEATURE_LOCKOUT_REFUSED) || command->op != COMMAND_TXN ||
+        !auth_change_of(command->steps, &change) || !auth_may_lock_out(&change))
+        return true;
+    if (!replica_administrators_settled(member_replica(s->member))) {
+        api_error_set(e, ERR_OVERLOADED, OUTCOME_NOT_APPLIED,
+                      "earlier changes of users are not applied yet; try again later");
+        e->retryable = true;
+        return false;
+    }
+    if (!auth_locks_out(member_auth(s->member), command->who, &change, clock_wall_ms()))
+        return true;
+    explain_lockout(&change, &err);
+    api_error_from(e, &err, OUTCOME_NOT_APPLIED);
+    e->retryable = false;
+    return false;
+}
+
 static void change_end(struct change_call *c, struct api_response *response)
 {
     api_finish(c->inner.outer, response);
@@ -244,6 +265,10 @@ static void applied(void *server, struct api_call *inner, struct api_response *o
     const struct apply_result *result = outcome->written;
     char token[SECRET_TOKEN_BYTES];
     struct api_error e;
+    if (response.error && response.error->code == ERR_CONFLICT) {
+        describe(c->inner.outer, &c->change, AUTH_NO_ADMIN, &e); /* see auth_call_admits */
+        response.error = &e;
+    }
     if (response.error || response.redirect) {
         change_end(c, &response);
         return;
@@ -313,13 +338,6 @@ static void members_asked(void *argument, const struct err *obstacle)
         propose(argument);
 }
 
-static void refuse_lockout(struct change_call *c)
-{
-    struct api_error e;
-    describe(c->inner.outer, &c->change, AUTH_NO_ADMIN, &e);
-    change_end(c, &(struct api_response){.error = &e});
-}
-
 /* Returns whether there are administrators, and none has a password or a token. */
 static bool administrators_need_certificates(const struct auth *auth)
 {
@@ -342,9 +360,7 @@ static void change_caught_up(void *server, struct api_call *inner, struct api_re
         err_caused(&err, barrier->error->code, barrier->error->cause, "%s",
                    barrier->error->message);
         change_refuse(c, &err);
-    } else if (auth_locks_out(auth, inner->request.caller.who, &c->change, clock_wall_ms())) {
-        refuse_lockout(c);
-    } else if (c->change.action != AUTH_ENABLE || auth_enabled(auth)) {
+    } else if (auth_enabled(auth)) {
         propose(c);
     } else if (server_replaces_etcd(s) && !s->options.certificate_users &&
                !c->inner.outer->request.auth_change.with_admin &&
@@ -426,8 +442,7 @@ void auth_change_serve(struct server *s, struct api_call *call)
         int code = passwords_hash(s->passwords, q->auth_change.password, hashed, c);
         if (code != ERR_AGAIN)
             hashed(c, code, nullptr);
-    } else if (action == AUTH_ENABLE || (auth_may_lock_out(&c->change) &&
-                                         !format_has(server_format(s), FEATURE_LOCKOUT_REFUSED))) {
+    } else if (action == AUTH_ENABLE) {
         kv_read_barrier(s, &c->inner.call);
     } else {
         propose(c);
