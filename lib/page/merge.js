@@ -71,9 +71,17 @@ function combined(base, mine, theirs) {
 
 /* ---- fields ---- */
 
-/** @typedef {{name: string, value: string}} Setting a value of a field, or REPEATED if an object has the field again */
+/** @typedef {{name: string, value: string}} Setting a value of a field, or PRESENT, or REPEATED if its object has it again */
 
-const REPEATED = '\n';
+const PRESENT = '', REPEATED = '\n';
+
+/** Adds a field to those of an object.
+ * @param {Set<string>} names @param {string} name @returns {Setting[]} */
+function mention(names, name) {
+    const values = names.has(name) ? [PRESENT, REPEATED] : [PRESENT];
+    names.add(name);
+    return values.map(value => ({name, value}));
+}
 
 /** The elements of an array count as values of its field.
  * @param {string} bytes valid JSON @returns {Setting[]} */
@@ -87,9 +95,7 @@ function jsonSettings(bytes) {
             open.pop();
         } else if (tokens[i + 1] === ':') {
             inner.name = utf8(JSON.parse(textOf(token) || ''));
-            if (inner.names.has(inner.name))
-                return {name: inner.name, value: REPEATED};
-            inner.names.add(inner.name);
+            return mention(inner.names, inner.name);
         } else if (token !== ',' && token !== ':') {
             return {name: inner.name, value: token};
         }
@@ -97,13 +103,16 @@ function jsonSettings(bytes) {
     });
 }
 
-/** Finds the repeated fields among lines such as `name: value` or `name=value`, as in YAML and INI files. A deeper
+/** Matches the indentation and the name of a field. A shell's variable is the same with or without a word that declares it. */
+const FIELD_LINE = /^([ \t]*(?:- +)?)(?:(?:export|readonly|declare|typeset)(?:[ \t]+-\w+)*[ \t]+)?([\w"'][\w."'/-]*(?: [\w."'/-]+)*)[ \t]*[:=]/;
+
+/** Finds the fields among lines such as `name: value` or `export name=value`, as in YAML, INI files and shell scripts. A deeper
  * indentation, an item of a list and a section each begin another object.
  * @param {string} bytes @returns {Setting[]} */
 function lineSettings(bytes) {
     let open = /** @type {{depth: number, names: Set<string>}[]} */ ([]);
     return bytes.split('\n').flatMap(line => {
-        const [, indent = '', name] = /^([ \t]*(?:- +)?)([\w"'][\w."'/-]*) *[:=]/.exec(line) || [], depth = indent.length;
+        const [, indent = '', name] = FIELD_LINE.exec(line) || [], depth = indent.length;
         if (/^(\[|---)/.test(line))
             open = [];
         if (!name)
@@ -111,9 +120,7 @@ function lineSettings(bytes) {
         open = open.filter(outer => outer.depth < depth || (outer.depth === depth && !indent.includes('-')));
         if (open.length === 0 || lastOf(open).depth < depth)
             open.push({depth, names: new Set()});
-        const {names} = lastOf(open), repeated = names.has(name);
-        names.add(name);
-        return repeated ? {name, value: REPEATED} : [];
+        return mention(lastOf(open).names, name);
     });
 }
 
@@ -125,9 +132,30 @@ function newFields(text, others) {
     return settingsOf(text).filter(setting => !known.has(JSON.stringify(setting))).map(({name}) => name);
 }
 
+/** Returns the lines that have a word, without the white space around them.
+ * @param {string} bytes */
+const wordyLines = bytes => bytes.split('\n').map(line => line.trim()).filter(line => /[\w\x80-\xff]/.test(line));
+
+/** Returns a part of the base that the merged text has more or less often than the changes of both explain. A move is a deletion and an
+ * insertion, so it brings back a part that the other has deleted, and doubles one that the other has moved elsewhere.
+ * @param {string[][]} texts the parts of the base, of the two changed texts, and of the merged one */
+function miscounted(texts) {
+    const counts = /** @type {Map<string, number[]>} */ (new Map(texts[0].map(part => [part, [0, 0, 0, 0]])));
+    texts.forEach((parts, i) => parts.forEach(part => {
+        const count = counts.get(part);
+        if (count)
+            count[i]++;
+    }));
+    return texts[0].find(part => {
+        const [, mine, theirs, both] = (counts.get(part) || []).map((count, _, [base]) => count - base);
+        const shared = mine + theirs - both; // Both may have made the same additions or deletions.
+        return shared < Math.min(0, Math.max(mine, theirs)) || shared > Math.max(0, Math.min(mine, theirs));
+    });
+}
+
 /** Returns a text with the changes of both, or else the field that both have changed, if that is known. Binary values are
  * never merged, nor is JSON that would become invalid. Edits at different places may still concern one field, so the result
- * must not repeat a field, or give one of JSON a value that neither has written.
+ * must not repeat a field, bring back a deleted field or line, or give a field of JSON a value that neither has written.
  * @param {string} base @param {string} mine @param {string} theirs @returns {{both?: string, field?: string}} */
 function merged(base, mine, theirs) {
     if ([base, mine, theirs].some(bytes => textOf(bytes) === undefined))
@@ -138,5 +166,11 @@ function merged(base, mine, theirs) {
         return {field: newFields(mine, [base, theirs]).find(name => changed.has(name))};
     }
     const [field] = newFields(both, [mine, theirs]);
-    return field === undefined ? {both} : {field};
+    if (field !== undefined)
+        return {field};
+    const texts = [base, mine, theirs, both], isJson = !texts.some(jsonFlaw);
+    const moved = miscounted(texts.map(text => (isJson ? jsonSettings : lineSettings)(text).map(setting => JSON.stringify(setting))));
+    if (moved !== undefined)
+        return {field: JSON.parse(moved).name};
+    return isJson || miscounted(texts.map(wordyLines)) === undefined ? {both} : {};
 }

@@ -125,23 +125,9 @@ def conflicts():
     sees("#outcome", "^Written")
 
 
-def merges():
-    cases = (("a=1\nb=2\n", "a=3\nb=2\n", "a=1\nb=4\nc=5\n", "a=3\nb=4\nc=5\n"),
-             ("a=1\nb=2\n", "a=3\nb=2\n", "a=1\nb=4\n", "a=3\nb=4\n"),
-             ("a\r\nb\r\nc\r\n", "x\r\na\r\nb\r\nc\r\n", "a\r\nb\r\n", "x\r\na\r\nb\r\n"),
-             ("a b c", "x b c", "x b y", "x b y"),
-             ("a\n", "a\nb\n", "a\nc\n", None),
-             ("x.a: 1\nx.b: 1\n", "x.b: 1\n", "y.a: 1\nx.b: 1\n", None),
-             ("1.0.0", "2.0.0", "1.0.1", None),
-             ("[{on: 0, id: a}, {on: 0, id: b}]", "[{on: 0, id: b}]", "[{on: 1, id: a}, {on: 0, id: b}]", None),
-             ("port=10", "port=20", "port=11", None),
-             ("\xff a b c", "\xff x b c", "\xff a b y", None))
-    got = js("arguments[0].map(texts => merged(...texts).both ?? null)", [case[:3] for case in cases])
-    assert got == [case[3] for case in cases], got
-
-    draw = random.Random(1)  # A change that meets no other is reproduced, and a difference shows both values.
+def differences():
+    draw = random.Random(1)  # A difference shows both values.
     pairs = [["".join(draw.choices("ab \n", k=draw.randrange(30))) for _ in "ab"] for _ in range(300)]
-    assert js("arguments[0].map(([a, b]) => merged(a, b, a).both)", pairs) == [b for _, b in pairs]
     assert js("""arguments[0].every(([a, b]) => a === b || [['del', a, b], ['ins', b, a]].every(([tag, own, other]) =>
         own.split('\\n').every(line => other.split('\\n').includes(line) ||
             [...drawDiff(a, b).querySelectorAll(tag)].some(row => row.textContent.slice(2) === line))))""", pairs)
@@ -376,7 +362,7 @@ def editing():
     typed_text()
     languages()
     conflicts()
-    merges()
+    differences()
     with tempfile.TemporaryDirectory() as folder:
         files(Path(folder))
         exports(Path(folder))

@@ -233,16 +233,6 @@ def fields() -> None:
     assert "Merge" not in texts("#outcome button")
     press("Write anyway")
     sees("#outcome", "^Written")
-    cases = (('{"a": "x y z"}', '{"a": "X y z"}', '{"a": "x y Z"}', "a"),
-             ('{"a": 1}', '{"a": 2}', '{"a": 3}', "a"),
-             ('{"a": 1, "b": 2}', '{"\\u0070": [], "a": 1, "b": 2}', '{"a": 1, "b": 2, "p": []}', "p"),
-             ('{"a": {"x": 1}, "b": {"x": 1}}', '{"a": {"x": 2}, "b": {"x": 1}}', '{"a": {"x": 1}, "b": {"x": 3}}', ""),
-             ("a: 1\nb: 2\n", "p: 1\na: 1\nb: 2\n", "a: 1\nb: 2\np: 2\n", "p"),
-             ("- a: 1\n- b: 2\n", "- p: 1\n- a: 1\n- b: 2\n", "- a: 1\n- b: 2\n- p: 2\n", ""),
-             ("[s]\na=1\n[t]\n", "[s]\np=1\na=1\n[t]\n", "[s]\na=1\n[t]\np=2\n", ""))
-    got = js("arguments[0].map(texts => merged(...texts)).map(({both, field}) => both ? '' : field ?? null)",
-             [case[:3] for case in cases])
-    assert got == [case[3] for case in cases], got
 
 
 def leases() -> None:

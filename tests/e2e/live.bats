@@ -72,6 +72,10 @@ surveyed() { # NODE FILTER [JQ_ARGUMENT…]
     visit behind node1
 }
 
+@test "a merge of two changes is right, or it is refused" {
+    node --test "$REPO/tests/e2e/console_merge.mjs"
+}
+
 @test "the log view names transactions, counters, ranges and calls on leases" {
     local lease
     start_node node1
