@@ -1,4 +1,4 @@
-// ESLint's settings for scripts.sh, which tells Node.js where these modules are.
+// ESLint's settings for scripts.sh and linters.py, which tell Node.js where these modules are.
 const js = require('@eslint/js');
 const globals = require('globals');
 
@@ -17,4 +17,7 @@ module.exports = [js.configs.recommended, {
         'prefer-const': 'error',
         'require-atomic-updates': 'error',
     },
+}, {
+    files: ['**/*.mjs'],
+    languageOptions: {ecmaVersion: 'latest', sourceType: 'module', globals: globals.nodeBuiltin},
 }];

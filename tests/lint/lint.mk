@@ -11,7 +11,7 @@ lint_cflags = -std=c23 $(DEFINES) -DRAFTKV_TEST_VFS $(filter-out -Werror,$(WARNI
 verdicts = LINT_CFLAGS='$(lint_cflags)' LINT_OUT=$(BUILD)/lint LINT_SAMPLE=$(LINT_SAMPLE) JOBS=$(JOBS) tests/lint/verdicts.py
 
 linters := $(addprefix lint-,layers pure words links conformance man museum tiers)
-file_linters := $(addprefix lint-,format spelling shell assertions python ruff mypy scripts go vet tidy tidy-new)
+file_linters := $(addprefix lint-,format spelling shell assertions python ruff mypy scripts modules go vet tidy tidy-new)
 .PHONY: lint lint-all $(linters) $(file_linters)
 lint:
 	+@$(submake) -k $(linters); status=$$?; $(verdicts) && exit $$status
