@@ -76,9 +76,9 @@ void curl_request_set_url(struct curl_request *r, const char *url)
         return;
     }
     r->node_len = 0;
-    curl_easy_setopt(r->easy, CURLOPT_CURLU, nullptr);
+    curl_easy_setopt(r->easy, CURLOPT_CURLU, (CURLU *)nullptr);
     curl_easy_setopt(r->easy, CURLOPT_URL, url);
-    curl_easy_setopt(r->easy, CURLOPT_REQUEST_TARGET, nullptr);
+    curl_easy_setopt(r->easy, CURLOPT_REQUEST_TARGET, (char *)nullptr);
 }
 
 /* ---- headers ---- */
