@@ -65,10 +65,10 @@ load s3
 
 # bats test_tags=long
 @test "a failed download suggests damage only if no attempt was throttled, refused by KMS or failed by a gateway" {
-    faults rotten cut '500 InternalError' 'web 500' '503 SlowDown Resource requested is unreadable' rotten
+    faults rotten cut '500 InternalError' '503 SlowDown Resource requested is unreadable' rotten rotten
     fails 'corrupt: .*503 SlowDownRead' get a
     local fault
-    for fault in '503 SlowDown' '500 InternalError KMS is down' '500 ThrottlingException' 'web 502' '504 GatewayTimeout'; do
+    for fault in '503 SlowDown' '500 InternalError KMS is down' '500 ThrottlingException' 'web 500' 'web 502' '504 GatewayTimeout'; do
         faults rotten rotten "$fault" rotten rotten rotten
         fails unreachable get a
     done
