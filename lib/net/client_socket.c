@@ -77,14 +77,12 @@ static long bio_control(BIO *, int command, long, void *)
 static bool configure(SSL_CTX *context, struct tls *tls, const char *host)
 {
     struct tls_status status = {};
-    const bool verifies = tls_verifies_servers(tls);
     if (tls)
         tls_status(tls, &status);
-    if (verifies && status.validity[TLS_CA].until_s == 0) {
+    if (tls_verifies_servers(tls) && status.validity[TLS_CA].until_s == 0) {
         SSL_CTX_set_default_verify_paths(context);
         X509_STORE_set_flags(SSL_CTX_get_cert_store(context), X509_V_FLAG_PARTIAL_CHAIN);
     }
-    SSL_CTX_set_verify(context, verifies ? SSL_VERIFY_PEER : SSL_VERIFY_NONE, nullptr);
     SSL_CTX_set_mode(context, SSL_MODE_ENABLE_PARTIAL_WRITE);
     SSL_CTX_set_post_handshake_auth(context, 1);
     return SSL_CTX_set_min_proto_version(context, TLS1_2_VERSION) == 1 &&

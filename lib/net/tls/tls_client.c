@@ -23,6 +23,10 @@ static bool require_name(SSL_CTX *context, const char *host)
 
 bool tls_client_prepare(struct tls *t, SSL_CTX *context, const char *host)
 {
+    /* Left to itself, libcurl 8.23 completes the handshake before it looks at the verdict. A refused server would then
+     * receive this client's certificate, and no alert that tells it why the connection has ended. */
+    SSL_CTX_set_verify(context, tls_verifies_servers(t) ? SSL_VERIFY_PEER : SSL_VERIFY_NONE,
+                       nullptr);
     const bool good = (!t || tls_connect(t, context)) && require_name(context, host);
     ERR_clear_error();
     return good;
