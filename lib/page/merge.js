@@ -136,6 +136,10 @@ function newFields(text, others) {
  * @param {string} bytes */
 const wordyLines = bytes => bytes.split('\n').map(line => line.trim()).filter(line => /[\w\x80-\xff]/.test(line));
 
+/** Returns the words, without the punctuation between them.
+ * @param {string} bytes */
+const bareWords = bytes => bytes.match(/[\w\x80-\xff]+/g) || [];
+
 /** Returns a part of the base that the merged text has more or less often than the changes of both explain. A move is a deletion and an
  * insertion, so it brings back a part that the other has deleted, and doubles one that the other has moved elsewhere.
  * @param {string[][]} texts the parts of the base, of the two changed texts, and of the merged one */
@@ -155,7 +159,7 @@ function miscounted(texts) {
 
 /** Returns a text with the changes of both, or else the field that both have changed, if that is known. Binary values are
  * never merged, nor is JSON that would become invalid. Edits at different places may still concern one field, so the result
- * must not repeat a field, bring back a deleted field or line, or give a field of JSON a value that neither has written.
+ * must not repeat a field, bring back a deleted field, line or word, or give a field of JSON a value that neither has written.
  * @param {string} base @param {string} mine @param {string} theirs @returns {{both?: string, field?: string}} */
 function merged(base, mine, theirs) {
     if ([base, mine, theirs].some(bytes => textOf(bytes) === undefined))
@@ -172,5 +176,5 @@ function merged(base, mine, theirs) {
     const moved = miscounted(texts.map(text => (isJson ? jsonSettings : lineSettings)(text).map(setting => JSON.stringify(setting))));
     if (moved !== undefined)
         return {field: JSON.parse(moved).name};
-    return isJson || miscounted(texts.map(wordyLines)) === undefined ? {both} : {};
+    return isJson || [wordyLines, bareWords].every(partsOf => miscounted(texts.map(partsOf)) === undefined) ? {both} : {};
 }

@@ -45,6 +45,8 @@ test('changes that overlap, or may overlap, and binary values are not merged', (
     ['1.0.0', '2.0.0', '1.0.1'],
     ['[{on: 0, id: a}, {on: 0, id: b}]', '[{on: 0, id: b}]', '[{on: 1, id: a}, {on: 0, id: b}]'],
     ['port=10', 'port=20', 'port=11'],
+    ['admins: [ann, bob, cy, dee]', 'admins: [bob, cy, dee, ann]', 'admins: [bob, cy, dee]'],
+    ['hosts=a b c d', 'hosts=b c d a', 'hosts=b c d'],
     ['\xff a b c', '\xff x b c', '\xff a b y'],
 ]));
 
