@@ -243,12 +243,6 @@ static bool renews_or_revokes(const struct command *c)
  * sessions, each of which ends with its call. */
 static void assume_since(const struct server *s, const struct api_request *q, struct command *c)
 {
-    /* Reads of an empty cluster may name the first version, which precedes the beginning of its sessions. */
-    if (c->has_since && c->since == STATE_FIRST_VERSION && !may_have_forgotten_sessions(s) &&
-        replica_header(member_replica(s->member))->floor == STATE_FIRST_VERSION) {
-        c->has_since = false;
-        c->since = 0;
-    }
     if (c->seq == 1 && !c->has_since && !q->etcd_limits && !renews_or_revokes(c))
         c->has_since = may_have_forgotten_sessions(s);
 }

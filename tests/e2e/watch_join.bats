@@ -54,6 +54,7 @@ serves_new_watches() {
         # shellcheck disable=SC2086 # several words
         run -4 at a $join --to "$(url_of b1)"
         assert_output --partial "run 'raftkv-ctl upgrade' with its endpoints"
+        assert_equal "$(ask a1 /shards | field .revision) $(ask a1 /mirror | field .role)" '0 none'
     done
     at b upgrade
     move b --start m

@@ -143,7 +143,7 @@ static int check_newcomer(struct move *m, struct err *err)
                    "the store, or raftkv-ctl auth disable at the target");
 }
 
-/* An offer makes a shard of the source for good, so the target is checked beforehand. */
+/* An offer makes a shard of the source, so the target is checked beforehand. */
 static int check_target(struct move *m, struct err *err)
 {
     const struct shard *t = m->target;
@@ -235,8 +235,18 @@ static int post(struct move *m, struct shard *s, const struct shard *partner,
     return code;
 }
 
-/* The target also refuses a repetition if the move has been completed meanwhile. */
-static int withdraw(struct move *m, int code, struct err *err)
+/* Makes the source an ordinary cluster again, after its first offer has been cancelled. */
+static int end_sharding(struct move *m, int code, struct err *err)
+{
+    struct err why;
+    if (shard_change_as_read(m->c, m->source, CLIENT_POST, "/shards/disable", slice_str("{}"),
+                             &why) != 0)
+        err_prefix(err, "the source has become a shard, which raftkv-ctl shard disable undoes");
+    return code;
+}
+
+/* Cancels the offer that the target has refused. The target also refuses a repetition if the move has been completed meanwhile. */
+static int withdraw(struct move *m, bool was_shard, int code, struct err *err)
 {
     struct err why;
     target_failed(code, err);
@@ -246,7 +256,7 @@ static int withdraw(struct move *m, int code, struct err *err)
         return code;
     }
     if (shard_cancel_at(m->c, m->source, m->id, false, &why) == 0)
-        return code;
+        return was_shard ? code : end_sharding(m, code, err);
     const struct shard_move *move = &m->source->map->move;
     return shard_ask(m->source) && move->id == m->id && move->outcome == MOVE_DONE ? 0 : code;
 }
@@ -274,7 +284,7 @@ static int confirm_first_move(struct move *m, struct err *err)
 
 static int introduce(struct move *m, struct buf *source, struct buf *target, struct err *err)
 {
-    bool resumed = is_offered(m);
+    const bool resumed = is_offered(m), was_shard = m->source->map->revision > 0;
     int code = shard_members(m->source, source, err);
     if (code != 0)
         return code;
@@ -293,7 +303,7 @@ static int introduce(struct move *m, struct buf *source, struct buf *target, str
     if (m->target->map->move.state == MOVE_INCOMING && m->target->map->move.id == m->id)
         return 0;
     code = post(m, m->target, m->source, source, err);
-    return code ? withdraw(m, code, err) : 0;
+    return code ? withdraw(m, was_shard, code, err) : 0;
 }
 
 static int begin(struct move *m, struct err *err)
