@@ -136,9 +136,13 @@ function newFields(text, others) {
  * @param {string} bytes */
 const wordyLines = bytes => bytes.split('\n').map(line => line.trim()).filter(line => /[\w\x80-\xff]/.test(line));
 
-/** Returns the words, without the punctuation between them.
- * @param {string} bytes */
-const bareWords = bytes => bytes.match(/[\w\x80-\xff]+/g) || [];
+/** Returns the words of a text, each after the name of the field that has it.
+ * @param {string} name @param {string} bytes */
+const wordsOfField = (name, bytes) => (bytes.match(/[\w\x80-\xff]+/g) || []).map(word => `${name} ${word}`);
+/** @param {string} bytes */
+const lineWords = bytes => bytes.split('\n').flatMap(line => wordsOfField(FIELD_LINE.exec(line)?.[2] ?? '', line));
+/** @param {string} bytes */
+const jsonWords = bytes => jsonSettings(bytes).flatMap(({name, value}) => wordsOfField(name, value));
 
 /** Returns a part of the base that the merged text has more or less often than the changes of both explain. A move is a deletion and an
  * insertion, so it brings back a part that the other has deleted, and doubles one that the other has moved elsewhere.
@@ -176,5 +180,5 @@ function merged(base, mine, theirs) {
     const moved = miscounted(texts.map(text => (isJson ? jsonSettings : lineSettings)(text).map(setting => JSON.stringify(setting))));
     if (moved !== undefined)
         return {field: JSON.parse(moved).name};
-    return isJson || [wordyLines, bareWords].every(partsOf => miscounted(texts.map(partsOf)) === undefined) ? {both} : {};
+    return (isJson ? [jsonWords] : [wordyLines, lineWords]).every(partsOf => miscounted(texts.map(partsOf)) === undefined) ? {both} : {};
 }

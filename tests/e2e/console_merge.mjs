@@ -31,6 +31,7 @@ test('changes at different places are merged', () => expect('both', [
     ['a=1\nb=2\n', 'a=3\nb=2\n', 'a=1\nb=4\n', 'a=3\nb=4\n'],
     ['a\r\nb\r\nc\r\n', 'x\r\na\r\nb\r\nc\r\n', 'a\r\nb\r\n', 'x\r\na\r\nb\r\n'],
     ['a b c', 'x b c', 'x b y', 'x b y'],
+    ['a: on\nb: 1\nc: off\n', 'a: off\nb: 1\nc: on\n', 'a: off\nb: 1\nc: off\n', 'a: off\nb: 1\nc: on\n'],
     ['{"a": {"x": 1}, "b": {"x": 1}}', '{"a": {"x": 2}, "b": {"x": 1}}', '{"a": {"x": 1}, "b": {"x": 3}}', '{"a": {"x": 2}, "b": {"x": 3}}'],
     ['- a: 1\n- b: 2\n', '- p: 1\n- a: 1\n- b: 2\n', '- a: 1\n- b: 2\n- p: 2\n', '- p: 1\n- a: 1\n- b: 2\n- p: 2\n'],
     ['[s]\na=1\n[t]\n', '[s]\np=1\na=1\n[t]\n', '[s]\na=1\n[t]\np=2\n', '[s]\np=1\na=1\n[t]\np=2\n'],
@@ -46,7 +47,8 @@ test('changes that overlap, or may overlap, and binary values are not merged', (
     ['[{on: 0, id: a}, {on: 0, id: b}]', '[{on: 0, id: b}]', '[{on: 1, id: a}, {on: 0, id: b}]'],
     ['port=10', 'port=20', 'port=11'],
     ['admins: [ann, bob, cy, dee]', 'admins: [bob, cy, dee, ann]', 'admins: [bob, cy, dee]'],
-    ['hosts=a b c d', 'hosts=b c d a', 'hosts=b c d'],
+    ['hosts=a b c d\nx=1\nfirst=a', 'hosts=b c d a\nx=1\nfirst=z', 'hosts=b c d\nx=1\nfirst=a'],
+    ['{"admins": "ann,bob,cy,dee"}', '{"admins": "bob,cy,dee,ann"}', '{"admins": "bob,cy,dee"}'],
     ['\xff a b c', '\xff x b c', '\xff a b y'],
 ]));
 
