@@ -239,8 +239,10 @@ static int post(struct move *m, struct shard *s, const struct shard *partner,
 static int end_sharding(struct move *m, int code, struct err *err)
 {
     struct err why;
-    if (shard_change_as_read(m->c, m->source, CLIENT_POST, "/shards/disable", slice_str("{}"),
-                             &why) != 0)
+    const int disabled = shard_change_as_read(m->c, m->source, CLIENT_POST, "/shards/disable",
+                                              slice_str("{}"), &why);
+    /* After these two errors, another command has changed the map, and needs the source as a shard. */
+    if (disabled != 0 && disabled != ERR_AGAIN && disabled != ERR_CONFLICT)
         err_prefix(err, "the source has become a shard, which raftkv-ctl shard disable undoes");
     return code;
 }
