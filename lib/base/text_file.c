@@ -3,115 +3,90 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <iconv.h>
+#include <inttypes.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include "lib/base/check.h"
+#include "lib/base/mem.h"
 
 /* ---- encodings ---- */
 
-static const struct {
-    uint8_t bytes[TEXT_HELD_BYTES];
-    size_t len;
-    enum text_encoding encoding;
-    const char *refused; /* iconv's name for an unsupported encoding, or NULL */
-} marks[] = {
-    {{0xff, 0xfe, 0, 0}, 4, TEXT_NOT_KNOWN_YET, "UTF-32"}, /* must precede UTF-16LE, its prefix */
-    {{0, 0, 0xfe, 0xff}, 4, TEXT_NOT_KNOWN_YET, "UTF-32"},
-    {{0xef, 0xbb, 0xbf}, 3, TEXT_UTF8, nullptr},
-    {{0xff, 0xfe}, 2, TEXT_UTF16_LE, nullptr},
-    {{0xfe, 0xff}, 2, TEXT_UTF16_BE, nullptr},
-};
+static const char utf8[] = "UTF-8";
 
-static int refuse(const struct text_file *f, const char *encoding, struct err *err)
+/* Sets the encoding that the byte-order mark at `at` names, or else UTF-8, and returns the length of the mark. */
+static size_t read_mark(struct text_file *f, const uint8_t *at, size_t len)
 {
-    return err_set(err, ERR_USAGE,
-                   "%s is %s: save it as UTF-8, or convert it with iconv -f %s -t UTF-8", f->name,
-                   encoding, encoding);
+    static const struct {
+        const char *bytes;
+        size_t len;
+        const char *encoding;
+    } marks[] = {{"\xff\xfe\0\0", 4, "UTF-32LE"}, /* precedes UTF-16LE, whose mark is its prefix */
+                 {"\0\0\xfe\xff", 4, "UTF-32BE"},
+                 {"\xff\xfe", 2, "UTF-16LE"},
+                 {"\xfe\xff", 2, "UTF-16BE"},
+                 {"\xef\xbb\xbf", 3, utf8},
+                 {"", 0, utf8}};
+    size_t i = 0;
+    while (len < marks[i].len || memcmp(at, marks[i].bytes, marks[i].len) != 0)
+        i++;
+    f->encoding = marks[i].encoding;
+    return marks[i].len;
 }
 
-/* Detects the encoding from the first bytes, and sets `mark` to the length of the byte-order
- * mark. */
-static int detect(struct text_file *f, const uint8_t *at, size_t len, size_t *mark, struct err *err)
+/* Appends `raw` to `out` in UTF-8, and holds back a character that is incomplete. UTF-16 and UTF-32 have no shift
+ * states, so each piece can have a converter of its own. */
+static int convert(struct text_file *f, char *raw, size_t len, struct buf *out, struct err *err)
 {
-    *mark = 0;
-    f->encoding = TEXT_UTF8;
-    for (size_t i = 0; i < sizeof(marks) / sizeof(marks[0]); i++) {
-        if (len < marks[i].len || memcmp(at, marks[i].bytes, marks[i].len) != 0)
-            continue;
-        if (marks[i].refused)
-            return refuse(f, marks[i].refused, err);
-        *mark = marks[i].len;
-        f->encoding = marks[i].encoding;
+    iconv_t converter = iconv_open(utf8, f->encoding);
+    if ((intptr_t)converter == -1)
+        return err_errno(err, ERR_USAGE, errno, "%s is %s, which iconv cannot convert here",
+                         f->name, f->encoding);
+    int code = 0, why = E2BIG;
+    while (code == 0 && why == E2BIG) {
+        char text[4096], *end = text;
+        size_t room = sizeof(text);
+        why = iconv(converter, &raw, &len, &end, &room) == (size_t)-1 ? errno : 0;
+        if (buf_append(out, text, (size_t)(end - text)) != 0)
+            code = err_set(err, ERR_TOO_LARGE, "%s is too large", f->name);
+    }
+    iconv_close(converter);
+    if (code == 0 && len > 0 && (why != EINVAL || f->ended))
+        code = err_set(err, ERR_USAGE,
+                       "%s is not valid %s: the character at byte %" PRIu64 " is %s", f->name,
+                       f->encoding, f->offset - len + 1, why == EINVAL ? "incomplete" : "invalid");
+    f->held_len = code == 0 ? len : 0;
+    memcpy(f->held, raw, f->held_len);
+    return code;
+}
+
+/* Decodes the `len` raw bytes that follow the contents of `out`, and appends the result in their place. */
+static int decode(struct text_file *f, size_t len, struct buf *out, struct err *err)
+{
+    uint8_t *at = out->data + out->len;
+    if (!f->encoding && len < TEXT_HELD_BYTES && !f->ended) {
+        memcpy(f->held, at, f->held_len = len);
         return 0;
     }
-    /* Two ASCII characters, each next to a NUL, indicate UTF-16 without a byte-order mark. */
-    if (len >= 4 && at[0] && !at[1] && at[2] && !at[3])
-        return refuse(f, "UTF-16LE", err);
-    if (len >= 4 && !at[0] && at[1] && !at[2] && at[3])
-        return refuse(f, "UTF-16BE", err);
-    return 0;
-}
-
-static uint32_t unit_at(const struct text_file *f, const uint8_t *at)
-{
-    return f->encoding == TEXT_UTF16_LE ? (uint32_t)(at[0] | at[1] << 8)
-                                        : (uint32_t)(at[0] << 8 | at[1]);
-}
-
-static bool is_high(uint32_t unit)
-{
-    return (unit & 0xfc00) == 0xd800;
-}
-
-static bool is_low(uint32_t unit)
-{
-    return (unit & 0xfc00) == 0xdc00;
-}
-
-/* Returns the number of trailing bytes that cannot be interpreted yet: a CR, or part of a
- * character. */
-static size_t unfinished(const struct text_file *f, const uint8_t *at, size_t len)
-{
-    if (f->encoding == TEXT_UTF8)
-        return len > 0 && at[len - 1] == '\r';
-    size_t odd = len % 2;
-    if (len < 2)
-        return odd;
-    uint32_t unit = unit_at(f, at + len - odd - 2);
-    return unit == '\r' || is_high(unit) ? odd + 2 : odd;
-}
-
-static size_t put_utf8(uint32_t c, uint8_t out[4])
-{
-    static const uint8_t lead[] = {0, 0, 0xc0, 0xe0, 0xf0};
-    size_t len = c < 0x80 ? 1 : c < 0x800 ? 2 : c < 0x10000 ? 3 : 4;
-    for (size_t i = len; i-- > 1; c >>= 6)
-        out[i] = (uint8_t)(0x80 | (c & 0x3f));
-    out[0] = (uint8_t)(lead[len] | c);
-    return len;
-}
-
-static int convert(const struct text_file *f, const uint8_t *at, size_t len, struct buf *out,
-                   struct err *err)
-{
-    uint8_t utf8[4];
-    if (len % 2)
-        return err_set(err, ERR_USAGE, "%s is UTF-16, but ends in the middle of a character",
-                       f->name);
-    for (const uint8_t *end = at + len; at < end; at += 2) {
-        uint32_t c = unit_at(f, at);
-        if (is_high(c) && end - at > 2 && is_low(unit_at(f, at + 2))) {
-            c = 0x10000 + ((c & 0x3ff) << 10) + (unit_at(f, at + 2) & 0x3ff);
-            at += 2;
-        } else if (is_high(c) || is_low(c)) {
-            return err_set(err, ERR_USAGE, "%s is not valid UTF-16: it has an unpaired surrogate",
-                           f->name);
-        }
-        if (buf_append(out, utf8, put_utf8(c, utf8)) != 0)
-            return err_set(err, ERR_TOO_LARGE, "%s is too large", f->name);
+    const size_t mark = f->encoding ? 0 : read_mark(f, at, len);
+    len -= mark;
+    if (f->encoding != utf8) {
+        char *raw = memcpy(mem_alloc(len + 1), at + mark, len);
+        const int code = convert(f, raw, len, out, err);
+        mem_free(raw);
+        return code;
     }
+    if (mark > 0)
+        memmove(at, at + mark, len);
+    out->len += len;
+    const uint8_t *nul = memchr(at, 0, len);
+    if (nul)
+        return err_set(err, ERR_USAGE,
+                       "%s is not text, because byte %" PRIu64
+                       " is NUL; if it is UTF-16, save it as UTF-8 or with a byte-order mark",
+                       f->name, f->offset - len + (size_t)(nul - at) + 1);
     return 0;
 }
 
@@ -154,60 +129,30 @@ int text_file_check_line_ends(const char *name, struct slice text, struct err *e
 
 /* ---- pieces ---- */
 
-/* Converts the `len` raw bytes that follow the contents of `out`, and appends the result in
- * their place. They consist of the bytes held back from the last read and those just read. */
-static int understand(struct text_file *f, size_t len, struct buf *out, struct err *err)
-{
-    uint8_t *at = out->data + out->len;
-    size_t mark = 0, before = out->len;
-    if (f->encoding == TEXT_NOT_KNOWN_YET) {
-        if (len < TEXT_HELD_BYTES && !f->ended) {
-            memcpy(f->held, at, len);
-            f->held_len = len;
-            return 0;
-        }
-        if (detect(f, at, len, &mark, err) != 0)
-            return ERR_USAGE;
-        len -= mark;
-        if (mark > 0)
-            memmove(at, at + mark, len);
-    }
-    f->held_len = f->ended ? 0 : unfinished(f, at, len);
-    len -= f->held_len;
-    memcpy(f->held, at + len, f->held_len);
-    if (f->encoding == TEXT_UTF8) {
-        out->len += len;
-    } else {
-        struct buf raw;
-        buf_init(&raw, len);
-        ASSERT(buf_append(&raw, at, len) == 0);
-        int code = convert(f, raw.data, len, out, err);
-        buf_release(&raw);
-        if (code != 0)
-            return code;
-    }
-    out->len = before + join_line_ends(f, out->data + before, out->len - before);
-    out->data[out->len] = 0;
-    return 0;
-}
-
 int text_file_read(struct text_file *f, size_t bytes, struct buf *out, struct err *err)
 {
     ASSERT(bytes > TEXT_HELD_BYTES);
     if (buf_reserve(out, bytes) != 0)
         return err_set(err, ERR_TOO_LARGE, "%s is too large", f->name);
-    uint8_t *at = out->data + out->len;
+    const size_t before = out->len, held = f->held_len;
+    if (f->holds_cr)
+        out->data[out->len++] = '\r';
+    uint8_t *at = memcpy(out->data + out->len, f->held, held);
     ssize_t n;
     do {
-        n = read(f->fd, at + f->held_len, bytes - f->held_len);
+        n = read(f->fd, at + held, bytes - held - f->holds_cr);
     } while (n < 0 && errno == EINTR);
     if (n < 0)
         return err_errno(err, ERR_USAGE, errno, "cannot read %s", f->name);
     f->ended = n == 0;
-    memcpy(at, f->held, f->held_len);
-    size_t len = f->held_len + (size_t)n;
+    f->offset += (size_t)n;
     f->held_len = 0;
-    return understand(f, len, out, err);
+    const int code = decode(f, held + (size_t)n, out, err);
+    out->len = before + join_line_ends(f, out->data + before, out->len - before);
+    f->holds_cr = !f->ended && out->len > before && out->data[out->len - 1] == '\r';
+    out->len -= f->holds_cr;
+    out->data[out->len] = 0;
+    return code;
 }
 
 /* ---- files ---- */

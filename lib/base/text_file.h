@@ -1,10 +1,10 @@
 /*
  * Reads text files as editors on various systems save them, and converts them to UTF-8 with LF
- * line ends. A byte-order mark is removed, UTF-16 with a byte-order mark is converted, and CR LF
- * becomes LF. All other bytes are unchanged, including invalid UTF-8.
+ * line ends. A byte-order mark is removed, iconv(3) converts the UTF-16 or UTF-32 that it names,
+ * and CR LF becomes LF. All other bytes are unchanged, including invalid UTF-8.
  *
- * UTF-32, and UTF-16 without a byte-order mark, are rejected with a message that gives the
- * command for converting them.
+ * Nothing is guessed: a file without a mark is UTF-8. A NUL byte in UTF-8 is refused, since no text
+ * has one, and so UTF-16 without a mark is not misread.
  */
 #ifndef RAFTKV_BASE_TEXT_FILE_H
 #define RAFTKV_BASE_TEXT_FILE_H
@@ -15,16 +15,16 @@
 #include "lib/base/buf.h"
 #include "lib/base/err.h"
 
-enum text_encoding { TEXT_NOT_KNOWN_YET, TEXT_UTF8, TEXT_UTF16_LE, TEXT_UTF16_BE };
-
 enum { TEXT_HELD_BYTES = 4, TEXT_PIECE_BYTES = 1 << 16 };
 
 struct text_file {
     const char *name; /* the path, or "standard input"; borrowed */
     int fd;
-    bool ended; /* the end of the file was reached */
-    enum text_encoding encoding;
-    uint64_t cr_lf; /* the number of CR LF line ends */
+    bool ended;    /* the end of the file was reached */
+    bool holds_cr; /* the text so far ends with a CR, which is held back because an LF may follow */
+    const char *encoding; /* as iconv names it; NULL until the first bytes have been read */
+    uint64_t offset;      /* the number of bytes read */
+    uint64_t cr_lf;       /* the number of CR LF line ends */
     uint8_t held[TEXT_HELD_BYTES];
     size_t held_len; /* bytes that were read, but cannot be interpreted without the next ones */
 };
@@ -35,8 +35,8 @@ int text_file_open(struct text_file *f, const char *path, struct err *err);
 void text_file_close(struct text_file *f);
 
 /* Reads once, at most `bytes` (which must exceed TEXT_HELD_BYTES), and appends the converted
- * text to `out`. Returns ERR_USAGE if the file cannot be read or its encoding is not supported,
- * and ERR_TOO_LARGE if `out` is full. */
+ * text to `out`. Returns ERR_USAGE if the file cannot be read or is not text,
+ * and ERR_TOO_LARGE if `out` is full. A piece with a NUL byte is appended although it is refused. */
 int text_file_read(struct text_file *f, size_t bytes, struct buf *out, struct err *err);
 
 /* Reads the rest of the file into `out`. This function initialises `out`, and the caller must

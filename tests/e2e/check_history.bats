@@ -282,7 +282,7 @@ findings() {
     iconv -t UTF-16LE "$file" >"$saved"
     run check history "$saved"
     assert_failure 2
-    assert_output --partial 'saved is UTF-16LE: save it as UTF-8, or convert it with iconv -f UTF-16LE -t UTF-8'
+    assert_output --partial 'saved is not text, because byte 2 is NUL; if it is UTF-16, save it as UTF-8'
 }
 
 @test "history: Jepsen's own files of many keys are judged key by key" {

@@ -163,7 +163,7 @@ END
     assert_usage 'bad.txt: the file contains no commands'
     printf 'cluster a\0b\n' >bad.txt
     run --separate-stderr scenario bad.txt
-    assert_usage 'bad.txt:1: the line is too long'
+    assert_usage 'bad.txt is not text, because byte 10 is NUL'
     head -c 2000000 /dev/zero | tr '\0' '#' >bad.txt
     run --separate-stderr scenario bad.txt
     assert_usage 'bad.txt: the script is larger than the limit of 1048576 bytes'
@@ -182,7 +182,7 @@ END
     cmp saved.txt figure-7.txt
     iconv -t UTF-16LE figure-7.txt >saved.txt
     run --separate-stderr scenario saved.txt
-    assert_usage 'saved.txt is UTF-16LE: save it as UTF-8, or convert it with iconv -f UTF-16LE -t UTF-8'
+    assert_usage 'saved.txt is not text, because byte 2 is NUL; if it is UTF-16, save it as UTF-8'
 }
 
 @test "a file that cannot be read: exit status 2, and it is named" {

@@ -177,7 +177,7 @@ again() { # WHO
     refused 'the key is encrypted' --tls-cert node.crt --tls-key locked.key
     refused 'does not belong' --tls-cert node.crt --tls-key alice.key
     refused 'no complete private key' --tls-cert node.crt --tls-key node.crt
-    refused 'no certificate in PEM format' --tls-cert node.der --tls-key node.key
+    refused 'if it is DER, convert it to PEM format' --tls-cert node.der --tls-key node.key
     refused '--tls-ca cut.crt: a certificate in the file is damaged' "${own[@]}" --tls-ca cut.crt
     refused 'at least 2048 bits' --tls-cert weak.crt --tls-key weak.key
     refused 'wrong usage' --tls-cert alice.crt --tls-key alice.key

@@ -50,6 +50,8 @@ static void the_same_text_comes_out(void)
             "a\n\xc3\xa9\n", 1),
         ROW("\xfe\xff\0a\0\r\0\n\x20\xac\xd8\x3d\xde\x00", "a\n\xe2\x82\xac\xf0\x9f\x98\x80", 1),
         ROW("\xff\xfe", "", 0),
+        ROW("\xff\xfe\0\0a\0\0\0\r\0\0\0\n\0\0\0\r\0\0\0", "a\n\r", 1),
+        ROW("\0\0\xfe\xff\0\x01\xf6\0", "\xf0\x9f\x98\x80", 0),
         ROW("\xff\xff\x80\n", "\xff\xff\x80\n", 0),
     };
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++)
@@ -70,17 +72,17 @@ static void the_same_text_comes_out(void)
 static void what_is_not_taken_says_how_to_convert_it(void)
 {
     static const struct row rows[] = {
-        ROW("a\0b\0", "x is UTF-16LE: save it as UTF-8, or convert it with iconv -f UTF-16LE", 0),
-        ROW("\0a\0\n", "iconv -f UTF-16BE -t UTF-8", 0),
-        ROW("\xff\xfe\0\0a\0\0\0", "iconv -f UTF-32 -t UTF-8", 0),
-        ROW("\0\0\xfe\xff\0\0\0a", "iconv -f UTF-32 -t UTF-8", 0),
+        ROW("a\0b\0", "x is not text, because byte 2 is NUL; if it is UTF-16, save it as UTF-8", 0),
+        ROW("\0a\0\n", "byte 1 is NUL", 0),
+        ROW("\x2d\x4e\x87\x65\x2d\x4e\x87\x65\n\0", "byte 10 is NUL", 0),
         ROW("\xff\xfe"
             "a\0b",
-            "ends in the middle of a character", 0),
-        ROW("\xff\xfe\x3d\xd8", "unpaired surrogate", 0),
+            "x is not valid UTF-16LE: the character at byte 5 is incomplete", 0),
+        ROW("\xff\xfe\x3d\xd8", "byte 3 is incomplete", 0),
         ROW("\xff\xfe\0\xde"
             "a\0",
-            "unpaired surrogate", 0),
+            "byte 3 is invalid", 0),
+        ROW("\0\0\xfe\xff\0\x11\0\0", "x is not valid UTF-32BE", 0),
     };
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++)
         for (size_t piece = TEXT_HELD_BYTES + 1; piece < 12; piece++) {

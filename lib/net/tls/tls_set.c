@@ -50,8 +50,11 @@ static int read_file(const struct tls *t, enum tls_file file, const struct tls_s
         buf_init(out, TLS_FILE_BYTES_MAX);
         return buf_append(out, before->text[file].data, before->text[file].len);
     }
-    if (text_file_whole(path, TLS_FILE_BYTES_MAX, out, &detail) != 0)
-        return err_reword(err, ERR_USAGE, &detail, "%s: %s", tls_option(t, file), detail.text);
+    if (text_file_whole(path, TLS_FILE_BYTES_MAX, out, &detail) != 0) {
+        const bool binary = out->len > 0 && memchr(out->data, 0, out->len);
+        return err_reword(err, ERR_USAGE, &detail, "%s: %s%s", tls_option(t, file), detail.text,
+                          binary ? "; if it is DER, convert it to PEM format" : "");
+    }
     return out->len > 0 ? 0 : refuse(t, file, "the file is empty", err);
 }
 
