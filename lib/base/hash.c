@@ -172,8 +172,8 @@ static const uint32_t places[4][256] = {
 };
 /* clang-format on */
 
-/* Nettle's decoder is not used, because it makes a call and a branch for each character. This
- * one decodes the entries of an append in 5 µs instead of 52 µs. */
+/* Nettle's decoder is seven times slower than this one. OpenSSL's is slower too, is not strict, and would make
+ * raftkv-ctl load libcrypto. */
 int base64_decode(uint8_t *out, size_t *out_len, const char *text, size_t len)
 {
     if (len % 4)
