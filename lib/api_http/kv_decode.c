@@ -156,8 +156,7 @@ static int decode_wait(struct api_request *q, const struct query_parameter *p, s
     bool good = strlen((const char *)text.data) == text.len &&
                 opt_parse_duration((const char *)text.data, &q->wait_ms) == 0;
     q->op = API_LOCK;
-    const char *flaw =
-        "must be a whole number with one unit (ms, s, m or h) up to 10m, such as 90s";
+    const char *flaw = "must be a duration up to 10m, such as 90s";
     return parameter_flaw(p, good ? nullptr : flaw, err);
 }
 

@@ -342,10 +342,8 @@ static int decode_wait(struct http_watch *h, const struct query_parameter *p, st
     *ms = h->form == FORM_POLL ? POLL_WAIT_MS : API_WATCH_FOREVER;
     if (!p->seen || (opt_parse_duration(text_of(p), ms) == 0 && *ms <= API_WATCH_WAIT_MAX_MS))
         return 0;
-    return err_set(
-        err, ERR_BAD_REQUEST,
-        "wait=%.40s: must be a whole number with one unit (ms, s, m or h) up to 10m, such as 90s",
-        text_of(p));
+    return err_set(err, ERR_BAD_REQUEST, "wait=%.40s: must be a duration up to 10m, such as 90s",
+                   text_of(p));
 }
 
 static int decode(struct http_watch *h, struct query_parameter *p, struct err *err)

@@ -4,59 +4,31 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
+#include <strings.h>
 #include <time.h>
 
+#include "lib/base/date.h"
+#include "lib/base/duration.h"
 #include "lib/base/opt.h"
 
-enum { TEXT_BYTES = 64, MINUTE_MS = 60000 };
+enum { TEXT_BYTES = 64 };
 #define LAST_MS INT64_C(253402300799999) /* the end of the year 9999 */
 
-/* Reads exactly `digits` digits that are at most `max`, and then one of the characters in `then` unless that is NULL. */
-static bool take_field(const char **at, int digits, int max, const char *then, int *value)
+/* Reads a time of RFC 3339, section 5.6. A space stands for the plus sign, which an unescaped query turns into one. */
+static bool parse_time(const char *text, uint64_t *wall_ms)
 {
-    for (*value = 0; digits > 0; digits--) {
-        if (!isdigit((unsigned char)**at))
-            return false;
-        *value = *value * 10 + (*(*at)++ - '0');
-    }
-    return *value <= max && (!then || (**at && strchr(then, *(*at)++)));
-}
-
-/* A space stands for the plus sign, which an unescaped query turns into one. */
-static bool take_offset(const char *at, int64_t *offset_ms)
-{
-    int hours, minutes, sign = *at == '-' ? -1 : 1;
-    *offset_ms = 0;
-    if (*at == 'Z' || *at == 'z')
-        return at[1] == '\0';
-    if (!*at || !strchr("+- ", *at++) || !take_field(&at, 2, 23, ":", &hours) ||
-        !take_field(&at, 2, 59, nullptr, &minutes))
+    struct date d = {.has_offset = true};
+    char zone[sizeof("+00:00")] = "Z";
+    const char *at = isdigit((unsigned char)*text) ? date_read(text, "%F", &d) : nullptr;
+    at = at && *at && strchr("Tt ", *at) ? date_read(at + 1, "%T", &d) : nullptr;
+    if (at && strlen(at) == sizeof(zone) - 1 && at[3] == ':')
+        snprintf(zone, sizeof(zone), "%c%s", *at == ' ' ? '+' : *at, at + 1);
+    else if (!at || strcasecmp(at, zone) != 0)
         return false;
-    *offset_ms = (int64_t)sign * (hours * 60 + minutes) * MINUTE_MS;
-    return *at == '\0';
-}
-
-/* RFC 3339, section 5.6. strptime would also accept fields of other lengths, and days that a month does not have. */
-static bool parse_time(const char *at, uint64_t *wall_ms)
-{
-    struct tm t = {};
-    int year, month, day, second;
-    int64_t ms = 0, offset_ms;
-    if (!take_field(&at, 4, 9999, "-", &year) || !take_field(&at, 2, 12, "-", &month) ||
-        !take_field(&at, 2, 31, "Tt ", &day) || !take_field(&at, 2, 23, ":", &t.tm_hour) ||
-        !take_field(&at, 2, 59, ":", &t.tm_min) || !take_field(&at, 2, 60, nullptr, &second))
-        return false;
-    if (at[0] == '.' && isdigit((unsigned char)at[1]))
-        for (int64_t worth = 100; isdigit((unsigned char)*++at); worth /= 10)
-            ms += (*at - '0') * worth;
-    if (!take_offset(at, &offset_ms))
-        return false;
-    t.tm_year = year - 1900;
-    t.tm_mon = month - 1;
-    t.tm_mday = day;
-    ms += ((int64_t)timegm(&t) + second) * 1000 - offset_ms;
+    at = date_read(zone, "%z", &d);
+    const int64_t ms = date_ms(d);
     *wall_ms = (uint64_t)ms;
-    return t.tm_mon == month - 1 && t.tm_mday == day && ms >= 0 && ms <= LAST_MS;
+    return at && !*at && ms >= 0 && ms <= LAST_MS;
 }
 
 bool history_point_parse(struct slice text, uint64_t *past)
@@ -69,7 +41,7 @@ bool history_point_parse(struct slice text, uint64_t *past)
     own[text.len] = '\0';
     if (opt_parse_uint(own, &number) == 0)
         kind = 0;
-    else if (opt_parse_duration(own, &number) == 0)
+    else if (duration_parse_ms(own, &number))
         kind = HISTORY_POINT_AGO;
     else if (parse_time(own, &number))
         kind = HISTORY_POINT_TIME;

@@ -11,6 +11,7 @@
 #include "lib/base/cause.h"
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
+#include "lib/base/duration.h"
 #include "lib/base/limits.h"
 #include "lib/base/mem.h"
 #include "lib/base/moment.h"
@@ -22,6 +23,7 @@ struct unit {
     uint64_t factor;
 };
 
+/* The units in which messages show the range of a duration. */
 static const struct unit durations[] = {{"ms", 1}, {"s", 1000}, {"m", 60000}, {"h", 3600000}};
 static const struct unit sizes[] = {{"", 1},
                                     {"B", 1},
@@ -51,24 +53,6 @@ static int parse_digits(const char *text, uint64_t *value, const char **end)
     return 0;
 }
 
-static int parse_with_unit(const char *text, const struct unit *units, size_t count,
-                           uint64_t *value)
-{
-    const char *end;
-    uint64_t v;
-    if (parse_digits(text, &v, &end) < 0)
-        return ERR_BAD_REQUEST;
-    for (size_t i = 0; i < count; i++) {
-        if (strcmp(end, units[i].name) != 0)
-            continue;
-        if (ckd_mul(&v, v, units[i].factor))
-            return ERR_BAD_REQUEST;
-        *value = v;
-        return 0;
-    }
-    return ERR_BAD_REQUEST;
-}
-
 int opt_parse_uint(const char *text, uint64_t *value)
 {
     const char *end;
@@ -81,23 +65,22 @@ int opt_parse_uint(const char *text, uint64_t *value)
 
 int opt_parse_duration(const char *text, uint64_t *value_ms)
 {
-    if (strcmp(text, "0") == 0) {
-        *value_ms = 0;
-        return 0;
-    }
-    return parse_with_unit(text, durations, DURATION_UNITS, value_ms);
-}
-
-/* Options also take days, which the API does not. */
-static int parse_option_duration(const char *text, uint64_t *value_ms)
-{
-    static const struct unit days = {"d", 86400000};
-    return parse_with_unit(text, &days, 1, value_ms) == 0 ? 0 : opt_parse_duration(text, value_ms);
+    return duration_parse_ms(text, value_ms) ? 0 : ERR_BAD_REQUEST;
 }
 
 int opt_parse_bytes(const char *text, uint64_t *value)
 {
-    return parse_with_unit(text, sizes, SIZE_UNITS, value);
+    const char *end;
+    uint64_t v;
+    if (parse_digits(text, &v, &end) < 0)
+        return ERR_BAD_REQUEST;
+    for (size_t i = 0; i < SIZE_UNITS; i++) {
+        if (strcmp(end, sizes[i].name) == 0 && !ckd_mul(&v, v, sizes[i].factor)) {
+            *value = v;
+            return 0;
+        }
+    }
+    return ERR_BAD_REQUEST;
 }
 
 /* ---- values ---- */
@@ -272,7 +255,7 @@ static int parse_number(const struct opt *o, const char *text, uint64_t *value)
 {
     uint64_t v = 0;
     int code = o->type == OPT_UINT       ? opt_parse_uint(text, &v)
-               : o->type == OPT_DURATION ? parse_option_duration(text, &v)
+               : o->type == OPT_DURATION ? opt_parse_duration(text, &v)
                                          : opt_parse_bytes(text, &v);
     if (code < 0 || v < o->min || (o->max && v > o->max))
         return ERR_BAD_REQUEST;

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "lib/base/check.h"
+#include "lib/base/duration.h"
 #include "lib/base/mem.h"
 #include "lib/bench/text.h"
 
@@ -18,11 +19,6 @@ static const struct {
                {"rate", SLO_RATE},
                {"errors", SLO_ERRORS},
                {"unknown", SLO_UNKNOWN}};
-
-static const struct {
-    const char *name;
-    double us;
-} units[] = {{"us", 1}, {"µs", 1}, {"ms", 1e3}, {"s", 1e6}};
 
 /* ---- parsing ---- */
 
@@ -86,12 +82,11 @@ static int parse_limit(struct slo *s, const char *text, struct err *err)
         return number && strcmp(unit, "%") == 0
                    ? 0
                    : err_set(err, ERR_USAGE, "'%s': expected a percentage, such as 0.1%%", text);
-    for (size_t i = 0; number && i < sizeof(units) / sizeof(units[0]); i++)
-        if (strcmp(unit, units[i].name) == 0) {
-            s->limit *= units[i].us;
-            return 0;
-        }
-    return err_set(err, ERR_USAGE, "'%s': expected a time in us, ms or s, such as 10ms", text);
+    uint64_t ns;
+    if (!duration_parse_ns(text, &ns))
+        return err_set(err, ERR_USAGE, "'%s': expected a duration, such as 10ms", text);
+    s->limit = (double)ns / 1e3;
+    return 0;
 }
 
 static int parse_one(struct slo *s, const char *text, struct err *err)

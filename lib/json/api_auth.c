@@ -59,8 +59,7 @@ static void read_new_token(struct json_reader *r, struct api_auth_request *q)
     q->change.user = read_name(r, "user", true, q->user);
     if (json_read_text(r, "ttl", false, ttl, sizeof(ttl)) &&
         (opt_parse_duration(ttl, &q->change.number) != 0 || q->change.number == 0))
-        json_reader_fail(r, "ttl",
-                         "must be a positive number with one unit (ms, s, m or h), such as 24h");
+        json_reader_fail(r, "ttl", "must be a positive duration, such as 24h or 90d");
 }
 
 /* ---- rights ---- */

@@ -32,7 +32,7 @@ const char *api_ttl_parse(struct slice text, uint64_t *ttl_ms)
 {
     char word[WORD_BYTES];
     if (opt_parse_duration(word_of(text, word), ttl_ms) != 0 || *ttl_ms == 0)
-        return "must be a whole number with one unit (ms, s, m or h) from 1s to 720h, such as 90m";
+        return "must be a duration from 1s to 720h, such as 1h30m";
     return nullptr;
 }
 

@@ -471,9 +471,11 @@ static bool parse_ttl(struct slice text, const char *unit, uint64_t *ttl_ms)
     if (slice_compare(text, slice_str("-1")) == 0)
         return true;
     const size_t quotes = text.data[0] == '"';
-    const uint8_t last = text.data[text.len - 1 - quotes];
-    snprintf(duration, sizeof(duration), "%.*s%s", (int)(text.len - 2 * quotes),
-             (const char *)text.data + quotes, last >= '0' && last <= '9' ? unit : "");
+    snprintf(duration, sizeof(duration), "%.*s", (int)(text.len - 2 * quotes),
+             (const char *)text.data + quotes);
+    const size_t digits = strspn(duration, "0123456789");
+    if (!duration[digits])
+        snprintf(duration + digits, sizeof(duration) - digits, "%s", unit);
     return opt_parse_duration(duration, ttl_ms) == 0;
 }
 

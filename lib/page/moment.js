@@ -12,19 +12,22 @@ const ZONE_LOCALES = ['en-US', 'en-GB', 'en-IE', 'en-CA', 'en-AU', 'en-IN', 'en-
  * @type {Record<string, string>} */
 const ZONE_NAMES = {'Moscow Standard Time': 'MSK', 'Pakistan Standard Time': 'PKT', 'Hong Kong Standard Time': 'HKT'};
 
-/** @type {[RegExp, number][]} */
-const UNITS = [[/^ms$/, 1], [/^(s|secs?|seconds?)$/, 1000], [/^(m|mins?|minutes?)$/, 60000], [/^(h|hrs?|hours?)$/, 3600000],
-    [/^(d|days?)$/, DAY_MS], [/^(w|weeks?)$/, 604800000]];
+/** The units of lib/base/duration.c, in nanoseconds.
+ * @type {[RegExp, number][]} */
+const UNITS = [[/^ns$/, 1], [/^[u\u00b5\u03bc]s$/, 1e3], [/^ms$/, 1e6], [/^(s|secs?|seconds?)$/, 1e9], [/^(m|mins?|minutes?)$/, 6e10],
+    [/^(h|hrs?|hours?)$/, 36e11], [/^(d|days?)$/, 864e11], [/^(w|weeks?)$/, 6048e11]];
 
-/** Returns the milliseconds of a duration such as 1h30m or 10 min, or NaN.
- * @param {string} text */
-function durationOf(text) {
-    let ms = 0;
-    const rest = text.toLowerCase().replace(/(\d+(?:\.\d*)?) *([a-z]+)/g, (_, amount, unit) => {
-        ms += Number(amount) * (UNITS.find(([name]) => name.test(unit)) || [unit, NaN])[1];
-        return '';
+/** Returns the milliseconds of a duration such as 1h30m or 10 min, rounded up, or NaN.
+ * @param {string} typed */
+function durationOf(typed) {
+    const text = typed.trim();
+    let ns = 0n;
+    const rest = text.replace(/(?=\.?\d)(\d*)(?:\.(\d*))? *([^\d. ]+) */gy, (term, whole, fraction = '', name) => {
+        const unit = UNITS.find(([names]) => names.test(name));
+        ns += unit ? BigInt(whole + fraction) * BigInt(unit[1]) / 10n ** BigInt(fraction.length) : 0n;
+        return unit ? '' : term;
     });
-    return text.trim() && !rest.trim() ? Math.round(ms) : NaN;
+    return text === '0' || (text && !rest) ? Number((ns + 999999n) / 1000000n) : NaN;
 }
 
 /** Returns the milliseconds since 1970 of a date and a time of day, or NaN if there is no such time.
@@ -111,7 +114,7 @@ function timeOf(text, now) {
 /** Returns a moment as a node's parameter `at`, and its time by the browser's clock unless it is a version.
  * @param {string} typed @param {number} now @returns {{at: string, ms?: number}} */
 function parseMoment(typed, now) {
-    const text = typed.trim(), ago = /^now$/i.test(text) ? 0 : durationOf(text.replace(/^-| ago$/gi, '')), ms = timeOf(text, now);
+    const text = typed.trim(), ago = /^now$/i.test(text) ? 0 : durationOf(text.toLowerCase().replace(/^-| ago$/g, '')), ms = timeOf(text, now);
     if (/^\d+$/.test(text))
         return {at: text};
     if (Number.isSafeInteger(ago))

@@ -253,9 +253,9 @@ END
 400 takes no body	POST	/kv/a?add=1	5
 400 field 'version'	POST	/txn	{"if":[{"key":"a","version":"9007199254740993"}]}	$json
 400 field 'version'	POST	/txn	{"if":[{"key":"a","version":""}]}	$json
-400 one unit (ms, s, m or h)	PUT	/kv/a?ttl=30d
-400 one unit (ms, s, m or h)	PUT	/kv/a?ttl=1s&wait=1.5s	x	If-None-Match: *
-400 one unit (ms, s, m or h)	GET	/watch?key=a&wait=1m30s
+400 must be a duration	PUT	/kv/a?ttl=1h30
+400 must be a duration	PUT	/kv/a?ttl=1s&wait=1,5s	x	If-None-Match: *
+400 must be a duration	GET	/watch?key=a&wait=10m30s
 400 'prefix'	DELETE	/kv
 400 'prefix'	DELETE	/kv?start=
 400 'prefix'	DELETE	/kv?prefix=

@@ -139,7 +139,7 @@ sum_of() { # PREFIX FILTER
 
 @test "bench: objectives decide the exit code" {
     one_node
-    run bench -w put -n 100 --slo 'put.p99<1m'
+    run bench -w put -n 100 --slo 'put.p99<1x'
     assert_failure 2
     run bench -w put -n 100 --slo 'put.p99<100s,errors<=0%,put.rate>0'
     assert_success

@@ -38,6 +38,23 @@ setup_file() {
     run -2 raftkv-ctl txn - <<<'{"then":[{"op":"frob","key":"a"}]}'
 }
 
+@test "a duration has the same forms in options, variables, files and requests" {
+    local url key
+    url=$(url_of node1)
+    RAFTKV_TIMEOUT='0.5 min' raftkv-ctl put --ttl 1h30m span/option v
+    curl -sf -X PUT -d v "$url/kv/span/query?ttl=1.5h&timeout=1s500ms"
+    curl -sf --json '{"then":[{"op":"put","key":"span/body","value":"v","ttl":"1h 30m"}]}' "$url/txn"
+    raftkv-ctl txn - <<<'{"if":[],"then":[{"op":"put","ttl" : "90 minutes","key":"span/txn","value":"\"ttl\":\"2d\""}]}'
+    raftkv-ctl load - <<<'{"key":"span/load","value":"v","ttl":"0.0625d"}'
+    for key in option query body txn load; do
+        assert_equal "$(curl -sf "$url/leases/$(raftkv-ctl -o json get "span/$key" | field .lease)" | field .ttl_ms)" 5400000
+    done
+    assert_equal "$(raftkv-ctl get span/txn)" '"ttl":"2d"'
+    run -2 raftkv-ctl load - <<<'{"key":"span/cut","value":"v","ttl":"1h30"}'
+    run -2 raftkv-ctl txn - <<<'{"then":[{"op":"put","key":"span/cut","value":"v","ttl":"1h30"}]}'
+    assert_output --partial 'must be a duration'
+}
+
 @test "get and scan read the past, count, and use a default only for a missing key" {
     local old port
     old=$(raftkv-ctl put p/a old)

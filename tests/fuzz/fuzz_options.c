@@ -1,6 +1,7 @@
 /* Options from the command line and a configuration file: refused by name, or within their range.
  * Likewise the file cluster.json. The first byte chooses. */
 #include "lib/base/complete.h"
+#include "lib/base/duration.h"
 #include "lib/base/history_point.h"
 #include "lib/base/mem.h"
 #include "lib/base/moment.h"
@@ -102,6 +103,20 @@ static void fuzz_file(struct slice text)
         fuzz_check_error(code, code == ERR_USAGE ? code : ERR_BAD_REQUEST, &err);
 }
 
+/* Both units agree, and the duration of a text that is written twice is twice as long. */
+static void fuzz_duration(const char *text)
+{
+    char twice[256];
+    uint64_t ms, ns, doubled;
+    const bool valid = duration_parse_ms(text, &ms);
+    if (!duration_parse_ns(text, &ns))
+        return;
+    FUZZ_CHECK(valid && ms == ns / 1000000 + (ns % 1000000 > 0));
+    if (ns > 0 && ns <= UINT64_MAX / 2 &&
+        snprintf(twice, sizeof(twice), "%s%s", text, text) < (int)sizeof(twice))
+        FUZZ_CHECK(duration_parse_ns(twice, &doubled) && doubled == 2 * ns);
+}
+
 static void fuzz_past(struct slice text)
 {
     char shown[HISTORY_POINT_TEXT_BYTES];
@@ -115,6 +130,7 @@ static void fuzz_past(struct slice text)
     if (moment_parse(typed, UINT64_C(1700000000000), &past))
         FUZZ_CHECK(history_point_parse(slice_str(history_point_text(past, shown)), &again) &&
                    again == past);
+    fuzz_duration(typed);
     mem_free(typed);
 }
 

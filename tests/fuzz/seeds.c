@@ -519,6 +519,8 @@ static void file_seeds(void)
         "{\"port\":80,\"flag\":true,\"duration\":\"5s\",\"size\":\"1MiB\",\"mode\":\"lease\"}");
     seed_text('t', "2024-02-29T17:30:00.25+05:30");
     seed_text('t', "10m");
+    seed_text('t', "1 day 1.5h30us");
+    seed_text('t', "Thu Feb  1 01:20:20 PM UTC 2024");
     seed_text('d', "{\"name\":\"p\",\"id\":\"0000000000000001\",\"authority-step\":1,"
                    "\"revoked\":\"n2:1\",\"options\":{\"a\":[1,0.5]},\"archiver\":[\"A=b\"],"
                    "\"nodes\":[{\"name\":\"n1\",\"address\":\"a,b\",\"founder\":true,"

@@ -4,8 +4,10 @@
 #include <string.h>
 
 #include "cmd/raftkv-ctl/ctl.h"
+#include "lib/base/json_text.h"
 #include "lib/base/text_file.h"
 #include "lib/client/coordinate.h"
+#include "lib/json/api_txn.h"
 #include "lib/kv/lease/lease.h"
 
 /* The node applies the exact limits. This is enough even if every byte is escaped as six. */
@@ -22,14 +24,65 @@ static void print_results(const struct reply_txn *txn)
     }
 }
 
+/* A copy of a transaction's text, which has reached `copied` in the original. */
+struct rewriting {
+    struct buf text;
+    const uint8_t *copied;
+};
+
+static bool rewrite_field(void *argument, struct json_text *t, struct slice name)
+{
+    struct rewriting *r = argument;
+    const uint8_t *value = t->at;
+    struct slice ttl;
+    uint64_t ms;
+    if (slice_compare(name, slice_str("ttl")) != 0)
+        return json_text_skip(t);
+    if (!json_text_string(t, &ttl) || api_ttl_parse(ttl, &ms) ||
+        buf_append(&r->text, r->copied, (size_t)(value - r->copied)) != 0)
+        return false;
+    r->copied = t->at;
+    return buf_printf(&r->text, "\"%" PRIu64 "ms\"", ms) == 0;
+}
+
+static bool rewrite_operation(void *r, struct json_text *t)
+{
+    return json_text_object(t, rewrite_field, r);
+}
+
+static bool rewrite_list(void *r, struct json_text *t, struct slice)
+{
+    return json_text_null(t) || json_text_array(t, rewrite_operation, r);
+}
+
+/* Rewrites each "ttl" in milliseconds, because a node of 0.5.0 lacks forms such as 1h30m. A malformed transaction stays
+ * as it is, so that the node can say where it is wrong. */
+static void rewrite_ttls(struct buf *text)
+{
+    struct rewriting r = {.copied = text->data};
+    struct json_text t;
+    struct buf scratch;
+    buf_init(&r.text, FILE_BYTES);
+    buf_init(&scratch, text->len);
+    json_text_init(&t, slice_of(text->data, text->len), &scratch);
+    const bool rewritten = json_text_object(&t, rewrite_list, &r) && r.text.len > 0 &&
+                           buf_append(&r.text, r.copied, (size_t)(t.end - r.copied)) == 0;
+    buf_release(&scratch);
+    buf_release(rewritten ? text : &r.text);
+    if (rewritten)
+        *text = r.text;
+}
+
 static int run_txn(struct ctl *c, int, const char *const *argv)
 {
     struct reply_txn txn;
     struct buf text;
     struct err err;
     int code = text_file_whole(argv[0], FILE_BYTES, &text, &err);
-    if (code == 0)
+    if (code == 0) {
+        rewrite_ttls(&text);
         code = client_txn(c->client, slice_of(text.data, text.len), &c->reply, &txn, &err);
+    }
     buf_release(&text);
     if (code != 0)
         return ctl_failed(c, code, &err, nullptr);

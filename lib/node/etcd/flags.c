@@ -8,6 +8,7 @@
 #include <strings.h>
 
 #include "lib/base/check.h"
+#include "lib/base/duration.h"
 #include "lib/base/mem.h"
 #include "lib/base/opt.h"
 #include "lib/base/printable.h"
@@ -80,41 +81,13 @@ static bool parse_word(const struct flag *flag, const char *text, int64_t *value
     return *value >= 0;
 }
 
-/* Reads one number with its unit, and returns the rest of the text, or NULL. */
-static const char *parse_term(const char *text, double *ns)
-{
-    static const struct {
-        const char *name;
-        double ns;
-    } units[] = {{"ns", 1},  {"us", 1e3}, {"µs", 1e3}, {"ms", 1e6},
-                 {"s", 1e9}, {"m", 6e10}, {"h", 36e11}};
-    size_t whole = strspn(text, DIGITS), len = whole;
-    if (text[len] == '.')
-        len += 1 + strspn(text + len + 1, DIGITS);
-    if (whole == 0 && len < 2)
-        return nullptr;
-    for (size_t i = 0; i < sizeof(units) / sizeof(units[0]); i++) {
-        if (strncmp(text + len, units[i].name, strlen(units[i].name)) == 0) {
-            *ns += strtod(text, nullptr) * units[i].ns;
-            return text + len + strlen(units[i].name);
-        }
-    }
-    return nullptr;
-}
-
 bool flags_parse_duration(const char *text, int64_t *ns)
 {
-    bool negative = *text == '-';
-    double sum = 0;
-    text += negative || *text == '+';
-    if (strcmp(text, "0") != 0) {
-        do
-            text = parse_term(text, &sum);
-        while (text && *text);
-    }
-    if (!text || sum >= 9e18)
+    const bool negative = *text == '-';
+    uint64_t size;
+    if (!duration_parse_ns(text + (negative || *text == '+'), &size) || size > INT64_MAX)
         return false;
-    *ns = (int64_t)(negative ? -sum : sum);
+    *ns = negative ? -(int64_t)size : (int64_t)size;
     return true;
 }
 

@@ -138,7 +138,7 @@ bool flags_changed(const struct flags *f, size_t row); /* it differs from its de
  * ends with the remedy. A member only warns of it, but `check` fails and a conversion does not begin. */
 [[gnu::format(printf, 2, 3)]] void flags_narrow(struct flags *f, const char *fmt, ...);
 bool flags_parse_bool(const char *text, bool *value); /* in Go's notation; false if it is none */
-/* Parses a duration in Go's notation, and returns false if the text is none. */
+/* Parses a duration, which may have a sign as in Go, and returns false if the text is none. */
 bool flags_parse_duration(const char *text, int64_t *ns);
 void flags_help(struct buf *out); /* appends the list of flags for --help */
 
