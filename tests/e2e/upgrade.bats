@@ -77,6 +77,10 @@ compat=$BATS_TEST_DIRNAME/../compat
     [ "$(metric_of node1 raftkv_data_format)" = 6 ]
     http GET node1 '/kv/a?at=now'
     replied 200
+    # The last release takes no duration with a fraction, with days or with two units.
+    local former=("$RAFTKV_BIN/raftkv-ctl" --endpoints "$(url_of node2)" --timeout 0.5m)
+    "${former[@]}" put --ttl 1h30m leased 1
+    "${former[@]}" txn - <<<'{"then":[{"op":"put","key":"leased","value":"2","ttl":"2d"}]}'
 
     start_node alone --data-format 6
     wait_ready alone

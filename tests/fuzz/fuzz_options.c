@@ -1,5 +1,7 @@
 /* Options from the command line and a configuration file: refused by name, or within their range.
  * Likewise the file cluster.json. The first byte chooses. */
+#include <stdio.h>
+
 #include "lib/base/complete.h"
 #include "lib/base/duration.h"
 #include "lib/base/history_point.h"

@@ -19,7 +19,7 @@ declare -A owner=(
     [argon2]="server check/nodes" [crypt]="server etcd_files check/nodes" [yaml]="base" [zstd]="base archive" [expat]="archive"
     [wslay/]="net"
 )
-system='^(assert|ctype|dirent|dlfcn|endian|errno|fcntl|float|fnmatch|ftw|getopt|glob|inttypes|libgen|limits|link|locale|math|netdb|poll|pthread|regex|resolv|sched|search|semaphore|setjmp|signal|spawn|stdarg|stdatomic|stdckdint|stddef|stdint|stdio|stdio_ext|stdlib|string|strings|termios|time|ucontext|unistd|wchar|arpa/inet|execinfo|net/if|netinet/(in|tcp|ip)|sys/(auxv|epoll|eventfd|file|inotify|ioctl|mman|param|prctl|queue|quota|random|resource|select|signalfd|socket|stat|statfs|statvfs|syscall|sysinfo|sysmacros|time|timerfd|types|uio|un|utsname|vfs|wait|xattr)|linux/[a-z_/]+)\.h$'
+system='^(assert|ctype|dirent|dlfcn|endian|errno|fcntl|float|fnmatch|ftw|getopt|glob|iconv|inttypes|libgen|limits|link|locale|math|netdb|poll|pthread|regex|resolv|sched|search|semaphore|setjmp|signal|spawn|stdarg|stdatomic|stdckdint|stddef|stdint|stdio|stdio_ext|stdlib|string|strings|termios|time|ucontext|unistd|wchar|arpa/inet|execinfo|net/if|netinet/(in|tcp|ip)|sys/(auxv|epoll|eventfd|file|inotify|ioctl|mman|param|prctl|queue|quota|random|resource|select|signalfd|socket|stat|statfs|statvfs|syscall|sysinfo|sysmacros|time|timerfd|types|uio|un|utsname|vfs|wait|xattr)|linux/[a-z_/]+)\.h$'
 
 # Headers that a layer must not reach, not even through another header. The protocol front ends only
 # decode and encode, and the server knows no protocol.
