@@ -3,6 +3,7 @@
 #include <inttypes.h>
 #include <sys/param.h>
 
+#include "lib/base/check.h"
 #include "lib/base/history_point.h"
 
 /* The retention adds one to the id of a border, and the acceptance of a loss raises it to the next multiple of this. */
@@ -54,6 +55,7 @@ int faults_withdraw(struct archive *a, const struct object *fault, struct err *e
 {
     struct object withdrawal = *fault;
     withdrawal.faulty_kind += FAULT_KIND_STEP;
+    ASSERT(fault->kind == OBJECT_FAULT);
     const int code = archive_delete(a, fault, err);
     return code == ERR_FORBIDDEN ? archive_write_record(a, &withdrawal, err) : code;
 }

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "lib/base/check.h"
 #include "lib/base/clock.h"
 #include "lib/base/history_point.h"
 #include "lib/base/prng.h"
@@ -76,8 +77,11 @@ int settings_write(struct archive *a, struct archive_settings *s, struct err *er
         code = err_set(err, ERR_UNREACHABLE, "the archive's settings cannot be read back");
     }
     for (size_t i = 0; code == 0 && i < v.objects.count; i++)
-        if (v.objects.at[i].index < s->number)
+        if (v.objects.at[i].index < s->number) {
+            ASSERT(!s->damaged &&
+                   &v.objects.at[i] != valid_record(&v)); /* which has been read back */
             archive_delete(a, &v.objects.at[i], &(struct err){});
+        }
     inventory_release(&v);
     return code;
 }

@@ -27,7 +27,7 @@ static const char *const reach_words[DISCOVERY_REACHES] = {
 
 static bool is_active(const struct member *me)
 {
-    return me->replica && me->phase != MEMBER_STOPPING;
+    return member_is_active(me);
 }
 
 /* ---- sending hellos ---- */
@@ -142,11 +142,11 @@ bool addresses_told(struct member *me, struct http_request *r)
     const char *of = http_request_header(r, "RaftKV-Cluster", nullptr);
     struct digest cluster;
     raft_id id;
-    if (heal_holds(me) && url && of)
+    if (member_state(me) == MEMBER_LOG_LOST && url && of)
         heal_called_from(me, url);
     if (!by || !url || !of || hex64_parse(by, strlen(by), &id) != 0 || !url_valid(url, nullptr))
         return false;
-    if (!me->replica && !http_request_header(r, guess_header, nullptr) &&
+    if (!member_has_replica(me) && !http_request_header(r, guess_header, nullptr) &&
         hex128_parse(of, strlen(of), &cluster) == 0 && !forming_expects(me, cluster))
         calls_note(me, r, id, url);
     if (!is_active(me))
@@ -186,7 +186,7 @@ static void report(void *self, enum discovery_event event, const struct member_a
     struct member *me = self;
     switch (event) {
     case DISCOVERY_MEMBER_MOVED:
-        me->names_due = true;
+        tls_names_moved(me);
         log_info("member moved", "name=%s from=%s to=%s", member->name, member->url, url);
         break;
     case DISCOVERY_MOVE_WRITTEN:

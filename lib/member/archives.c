@@ -147,7 +147,7 @@ bool archives_reply(const struct archives *a, char out[ARCHIVE_TABLE_BYTES])
 void archives_replied(void *member, const char *text)
 {
     struct member *me = member;
-    if (me->replica && archive_table_merge(&me->archives->table, text, 0))
+    if (member_has_replica(me) && archive_table_merge(&me->archives->table, text, 0))
         table_changed(me->archives);
 }
 
@@ -160,7 +160,7 @@ bool archives_concern(const struct state_header *h)
 static bool can_judge(const struct archives *a)
 {
     const struct member *me = a->member;
-    if (!me->replica || !a->informed || dropin_closed(me) || heal_lacks_state(me))
+    if (member_state(me) != MEMBER_RUNNING || !a->informed || dropin_closed(me))
         return false;
     const struct state_header *h = replica_header(me->replica);
     return archives_concern(h) || (!h->detached && archive_table_active(&a->table).count > 0);
@@ -170,7 +170,7 @@ struct archives_view archives_view(const struct member *me)
 {
     const struct archives *a = me->archives;
     struct archives_view view = {};
-    if (me->replica && a->first_held > 0)
+    if (member_has_replica(me) && a->first_held > 0)
         view.held_bytes = replica_log_after(me->replica, a->first_held);
     if (!can_judge(a) || (a->table.count == 0 && me->options.expect_archive_ms == 0))
         return view;

@@ -11,6 +11,7 @@
 #include "lib/api/problems.h"
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
+#include "lib/base/mem.h"
 #include "lib/member/availability.h"
 #include "lib/member/member_internal.h"
 #include "lib/replica/hand_over.h"
@@ -20,6 +21,31 @@ enum {
     AVAILABILITY_AGAIN_US = 60000000,
     AVAILABILITY_TEXT_BYTES = LIMIT_NAME_BYTES + 128,
 };
+
+struct availability {
+    struct health_view health;
+    struct peer_troubles said; /* the members' troubles as last logged */
+    uint64_t alone_us;         /* since when no leader has been known */
+    uint64_t replied_us;       /* when another member last replied to a message of Raft */
+    uint64_t why_us;
+    char why[512];                       /* the last logged reason why there is no leader */
+    raft_id repairing[RAFT_MEMBERS_MAX]; /* by position in the configuration; 0 for the others */
+};
+
+struct availability *availability_new(void)
+{
+    return mem_zalloc(sizeof(struct availability));
+}
+
+const struct health_view *availability_view(const struct member *me)
+{
+    return &me->availability->health;
+}
+
+void availability_note_reply(struct member *me)
+{
+    me->availability->replied_us = loop_now_us(me->loop);
+}
 
 enum { REPAIRING = HTTP_TROUBLES, ABSENCES }; /* why a member is missed; see enum http_trouble */
 
@@ -45,20 +71,20 @@ static const struct raft_configuration *members(const struct member *me)
 
 void availability_start(struct member *me)
 {
-    health_init(&me->availability.health, me->replica, me->id,
+    health_init(&me->availability->health, me->replica, me->id,
                 me->options.election_timeout_ms * 1000);
 }
 
 static void tell_followers(struct member *me)
 {
     char text[PEER_TROUBLES_BYTES];
-    peer_troubles_write(&me->availability.health.troubles, text);
+    peer_troubles_write(&me->availability->health.troubles, text);
     peer_transport_troubles(me->transport, text);
 }
 
 void availability_turn(struct member *me, uint64_t now_us)
 {
-    if (health_turn(&me->availability.health, now_us))
+    if (health_turn(&me->availability->health, now_us))
         tell_followers(me);
 }
 
@@ -68,31 +94,31 @@ void availability_told(struct member *me, const char *troubles)
     if (troubles)
         peer_troubles_read(troubles, &told);
     else /* a heartbeat without the header must not be logged as the members' recovery */
-        me->availability.said.count = 0;
-    health_told(&me->availability.health, troubles ? &told : nullptr);
+        me->availability->said.count = 0;
+    health_told(&me->availability->health, troubles ? &told : nullptr);
 }
 
 bool availability_answers(const struct member *me, raft_id id)
 {
-    return health_answers(&me->availability.health, id);
+    return health_answers(&me->availability->health, id);
 }
 
 bool availability_takes(const struct member *me, raft_id id)
 {
-    return health_takes(&me->availability.health, id);
+    return health_takes(&me->availability->health, id);
 }
 
 bool availability_counts(const struct member *me, raft_id id)
 {
-    return health_counts(&me->availability.health, id);
+    return health_counts(&me->availability->health, id);
 }
 
 struct health_verdict availability_judge(const struct member *me, bool refusals)
 {
-    if (!me->replica)
+    if (!member_has_replica(me))
         return (struct health_verdict){.status = HEALTH_UNAVAILABLE};
     const struct raft_configuration *c = members(me);
-    struct health_facts facts = {.stopping = me->phase == MEMBER_STOPPING,
+    struct health_facts facts = {.stopping = member_stopping(me),
                                  .paused = me->faults && faults_have(me->faults, API_FAULT_PAUSE),
                                  .leader_missed = addresses_leader_missed(me),
                                  .lacks_space = snapshots_space_lacking(me),
@@ -102,7 +128,7 @@ struct health_verdict availability_judge(const struct member *me, bool refusals)
     for (uint32_t i = 0; i < c->count; i++)
         if (peer_errors_last(me, c->members[i].id))
             facts.refusing[facts.refusing_count++] = c->members[i].id;
-    return health_judge(&me->availability.health, &facts, clock_now_us());
+    return health_judge(&me->availability->health, &facts, clock_now_us());
 }
 
 /* ---- descriptions ---- */
@@ -111,14 +137,14 @@ void availability_note_repair(struct member *me, raft_id id, bool repairing)
 {
     const struct raft_member *m = raft_configuration_find(members(me), id);
     if (m)
-        me->availability.repairing[m - members(me)->members] = repairing ? id : 0;
+        me->availability->repairing[m - members(me)->members] = repairing ? id : 0;
 }
 
 static int absence_of(const struct member *me, raft_id id)
 {
     const enum http_trouble trouble = peer_transport_trouble(me->transport, id);
     const struct raft_member *m = raft_configuration_find(members(me), id);
-    const bool repairs = m && me->availability.repairing[m - members(me)->members] == id;
+    const bool repairs = m && me->availability->repairing[m - members(me)->members] == id;
     return trouble == HTTP_NO_TROUBLE && repairs ? REPAIRING : (int)trouble;
 }
 
@@ -160,7 +186,7 @@ static void describe_one(const struct member *me, raft_id id, enum peer_trouble 
         snprintf(out, bytes, "the files of %s are damaged", name);
     else if (what == PEER_BLOCKED)
         snprintf(out, bytes, "the leader %s cannot commit writes: %s", name,
-                 leads ? obstacle_words[me->availability.health.obstacle]
+                 leads ? obstacle_words[me->availability->health.obstacle]
                        : "its /health gives the reason");
     else if (leads)
         snprintf(out, bytes, "%s %s", name, words[absence_of(me, id)].one);
@@ -196,11 +222,11 @@ static void add_one(const struct member *me, raft_id id, enum peer_trouble what,
 
 void availability_describe(const struct member *me, bool warns, struct problems *problems)
 {
-    const struct peer_troubles *t = &me->availability.health.troubles;
+    const struct peer_troubles *t = &me->availability->health.troubles;
     for (uint32_t i = 0; i < t->count && raft_leader(replica_raft(me->replica)) != 0; i++)
         if (raft_configuration_find(members(me), t->of[i].id))
             add_one(me, t->of[i].id, t->of[i].what, warns, problems);
-    if (me->replica && health_omits_damage(&me->availability.health, clock_now_us()))
+    if (member_has_replica(me) && health_omits_damage(&me->availability->health, clock_now_us()))
         add_one(me, me->id, PEER_FLAWED, warns, problems);
 }
 
@@ -261,7 +287,7 @@ bool member_misses_majority(const struct member *me)
 
 uint64_t member_last_reply_us(const struct member *me)
 {
-    return me->availability.replied_us;
+    return me->availability->replied_us;
 }
 
 /* ---- logging ---- */
@@ -297,19 +323,19 @@ static void say_changes(struct member *me)
     const struct raft_configuration *c = members(me);
     for (uint32_t i = 0; i < c->count; i++) {
         raft_id id = c->members[i].id;
-        enum peer_trouble before = peer_trouble_of(&me->availability.said, id);
-        enum peer_trouble now = peer_trouble_of(&me->availability.health.troubles, id);
+        enum peer_trouble before = peer_trouble_of(&me->availability->said, id);
+        enum peer_trouble now = peer_trouble_of(&me->availability->health.troubles, id);
         /* Problems of this node's own disk and state are logged elsewhere. */
         if (now != before &&
             (id != me->id || now == PEER_BLOCKED || (before == PEER_BLOCKED && now == PEER_WELL)))
             say_change(me, id, before, now);
     }
-    me->availability.said = me->availability.health.troubles;
+    me->availability->said = me->availability->health.troubles;
 }
 
 static void say_alone(struct member *me, uint64_t now_us)
 {
-    struct availability *p = &me->availability;
+    struct availability *p = me->availability;
     char text[sizeof(p->why)], quoted[2 * sizeof(text)];
     if (p->alone_us == 0)
         p->alone_us = now_us;
@@ -325,14 +351,14 @@ static void say_alone(struct member *me, uint64_t now_us)
 
 void availability_poll(struct member *me, uint64_t now_us)
 {
-    const struct raft *raft = me->replica ? replica_raft(me->replica) : nullptr;
-    if (!raft || me->phase == MEMBER_STOPPING || replica_removed(me->replica))
+    const struct raft *raft = member_has_replica(me) ? replica_raft(me->replica) : nullptr;
+    if (!raft || member_stopping(me) || replica_removed(me->replica))
         return;
-    if (health_poll(&me->availability.health, now_us))
+    if (health_poll(&me->availability->health, now_us))
         tell_followers(me);
     if (raft_leader(raft) != 0) {
-        me->availability.alone_us = 0;
-        me->availability.why[0] = '\0';
+        me->availability->alone_us = 0;
+        me->availability->why[0] = '\0';
         say_changes(me);
     } else {
         say_alone(me, now_us);

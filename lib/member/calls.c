@@ -51,7 +51,7 @@ enum founding_verdict calls_judge(const struct member *me)
         .listened_us = calls_address_is_new(me) ? UINT64_MAX : now_us - c->began_us,
         .called_us = age_of(c->called_us, now_us),
         .founded_us = age_of(c->founded_us, now_us),
-        .written = me->replica && may_have_writes(me),
+        .written = member_has_replica(me) && may_have_writes(me),
         .patient = !test_says(me, "RAFTKV_TEST_BRIEF_LISTENING"),
         .heartbeat_interval_us = me->options.heartbeat_interval_ms * 1000,
         .election_timeout_us = me->options.election_timeout_ms * 1000,
@@ -78,7 +78,7 @@ static bool is_meant_for(const struct member *me, struct http_request *r)
 void calls_note(struct member *me, struct http_request *r, raft_id from, const char *url)
 {
     struct calls *c = &me->calls;
-    if (me->replica ? c->founded_us == 0 || !is_meant_for(me, r) : c->began_us == 0)
+    if (member_has_replica(me) ? c->founded_us == 0 || !is_meant_for(me, r) : c->began_us == 0)
         return;
     c->called_us = clock_now_us();
     if (url && !c->caller.url[0]) {

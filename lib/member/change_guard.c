@@ -132,7 +132,7 @@ static bool needs_check(const struct member *me, const struct raft_change *chang
     const struct raft_configuration *c = raft_configuration_latest(raft);
     const struct raft_member *m = raft_configuration_find(c, change->id);
     bool votes = m && (m->flags & RAFT_VOTER);
-    if (me->phase == MEMBER_STOPPING || !raft_leader_ready(raft) || raft_handing_over(raft) ||
+    if (member_stopping(me) || !raft_leader_ready(raft) || raft_handing_over(raft) ||
         raft_change_pending(raft))
         return false;
     switch (change->kind) {

@@ -428,7 +428,7 @@ static void newcomer_answered(void *argument, const struct http_result *result)
             err_set(&err, ERR_NO_LEADER, "%s refused the request: %s", a->node.url, said.message);
     } else if (result->status != 200) {
         code = err_set(&err, ERR_NO_LEADER, "the server at %s is not a raftkv-node", a->node.url);
-    } else if (!me->replica) {
+    } else if (!member_has_replica(me)) {
         code = err_set(&err, ERR_SHUTTING_DOWN, "this node is shutting down");
     } else {
         code = hello_decode(result->body, &h, &err);

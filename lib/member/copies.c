@@ -33,7 +33,7 @@ struct copies {
     struct caller caller;
     raft_term
         vote_term; /* of the latest request for its vote; a vote on the disk may be the original's */
-    bool held, stopped;
+    bool stopped;
     bool moved;        /* the file does not have this node's address yet */
     bool doubts;       /* nothing shows yet that this directory is the member's */
     bool stores_home;  /* the write in progress has it */
@@ -158,7 +158,7 @@ static void become_copy(struct copies *c, const char *original)
     snprintf(c->table.original, sizeof(c->table.original), "%s", original);
     const bool stored = store(c, true);
     c->ask_due_us = 0;
-    if (c->held) {
+    if (member_state(c->member) == MEMBER_HELD) {
         say_copy(c);
         return;
     }
@@ -296,9 +296,10 @@ static void take_answer(struct copies *c, const char *url, const struct http_res
 static void resume_if_clear(struct copies *c)
 {
     struct err err = {};
-    if (!c->held || c->asked > 0 || c->table.own.code != 0 || member_stopping(c->member))
+    if (member_state(c->member) != MEMBER_HELD || c->asked > 0 || c->table.own.code != 0 ||
+        member_stopping(c->member))
         return;
-    c->held = false;
+    member_enter(c->member, MEMBER_STARTING);
     if (c->doubts)
         say_doubt(c);
     if (member_resume(c->member, &err) != 0)
@@ -359,7 +360,7 @@ static void follow_replica(struct copies *c, uint64_t now_us)
 
 void copies_members_changed(struct member *me)
 {
-    if (member_stopping(me) || me->failed || !me->replica)
+    if (member_is_ending(me) || !member_has_replica(me))
         return;
     review_moves(me->copies);
     if (layout_of(&me->copies->table) != me->copies->stored_layout)
@@ -369,9 +370,9 @@ void copies_members_changed(struct member *me)
 void copies_poll(struct member *me, uint64_t now_us)
 {
     struct copies *c = me->copies;
-    if (member_stopping(me) || me->failed)
+    if (member_is_ending(me))
         return;
-    if (me->replica) {
+    if (member_has_replica(me)) {
         follow_replica(c, now_us);
     } else if (c->table.own.code != 0 && c->asked == 0 && now_us >= c->ask_due_us) {
         c->ask_due_us = now_us + claim_us;
@@ -405,17 +406,16 @@ static void hold(struct copies *c, const struct membership *m)
     struct hello members = {.count = m->configuration.count};
     memcpy(members.list, m->addresses, members.count * sizeof(members.list[0]));
     tls_names_heard(me, &members);
-    c->held = true;
-    me->phase = MEMBER_FORMING;
-    me->has_cluster = true;
-    hex128(me->cluster_id, me->site.cluster);
+    member_enter(me, MEMBER_HELD);
+    member_name_cluster(me, me->cluster_id);
     if (c->table.own.code != 0) {
         say_copy(c);
         return;
     }
     snprintf(c->why, sizeof(c->why), "this node asks whether its member still runs elsewhere");
     ask_members(c);
-    c->held = c->asked > 0;
+    if (c->asked == 0)
+        member_enter(me, MEMBER_STARTING);
 }
 
 void copies_start(struct member *me)
@@ -456,11 +456,6 @@ void copies_start(struct member *me)
 
 /* ---- queries ---- */
 
-bool copies_hold(const struct member *me)
-{
-    return me->copies->held;
-}
-
 struct copy_table *copies_table(const struct member *me)
 {
     return &me->copies->table;
@@ -471,7 +466,7 @@ const char *copies_incarnation(const struct member *me, char out[INCARNATION_BYT
 {
     struct incarnation own = me->copies->table.own;
     own.election_timeout_ms = me->options.election_timeout_ms;
-    if (me->replica && !me->copies->moved)
+    if (member_has_replica(me) && !me->copies->moved)
         own.committed = durable_commit(replica_raft(me->replica));
     return incarnation_encode(&own, out);
 }
@@ -483,7 +478,7 @@ const char *copies_why_held(const struct member *me)
 
 bool member_seeks_original(const struct member *me)
 {
-    return me->copies->held && me->copies->table.own.code == 0;
+    return member_state(me) == MEMBER_HELD && me->copies->table.own.code == 0;
 }
 
 uint32_t copies_describe(const struct member *me, struct problems *checks)

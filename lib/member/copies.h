@@ -28,7 +28,6 @@ void copies_leave(struct copies *c);
 void copies_close(struct copies *c);
 void copies_free(struct copies *c);
 
-bool copies_hold(const struct member *me);
 /* Returns whether the node has no leader, and may be an older copy. copies_why_held() then says so. */
 bool copies_doubt(struct member *me);
 /* Returns whether this node must refuse the request, since it is in doubt or cannot store a move. `run` is NULL if the sender runs release 0.5.0. */

@@ -86,7 +86,7 @@ void defragment_told(struct member *me, const struct http_request *hello)
 {
     const char *text = http_request_header(hello, trim_header, nullptr);
     kv_version version;
-    if (text && me->replica && hex64_parse(text, strlen(text), &version) == 0 &&
+    if (text && member_has_replica(me) && hex64_parse(text, strlen(text), &version) == 0 &&
         version == replica_header(me->replica)->compacted)
         replica_complete_compaction(me->replica);
 }
@@ -227,7 +227,7 @@ void defragment_drop(struct snapshots *s, int code, const char *why)
 static void enlist(struct member *me, struct defragment_call c)
 {
     unsigned count = 0;
-    if (!me->replica) {
+    if (!member_has_replica(me)) {
         api_refuse(c.call, ERR_SHUTTING_DOWN, "this node is shutting down");
         return;
     }
@@ -246,7 +246,7 @@ static void enlist(struct member *me, struct defragment_call c)
 void member_defragment(struct member *me, struct api_call *call)
 {
     struct defragment_call c = {.call = call, .shrinks = true, .deadline_us = UINT64_MAX};
-    if (me->replica) { /* a follower answers a write before it hears of the commit */
+    if (member_has_replica(me)) { /* a follower answers a write before it hears of the commit */
         const struct snapshots *s = me->snapshots;
         replica_commit_reported(me->replica, s->noted_commit, s->noted_term, clock_now_us());
         c.index = raft_commit_index(replica_raft(me->replica));
@@ -258,7 +258,7 @@ void member_await_compaction(struct member *me, struct api_call *call)
 {
     const struct api_request *q = &call->request;
     uint64_t deadline_us = q->timeout_ms ? q->received_us + q->timeout_ms * 1000 : UINT64_MAX;
-    if (me->replica && !me->options.etcd)
+    if (member_has_replica(me) && !me->options.etcd)
         api_finish(call, &(struct api_response){.error = nullptr});
     else
         enlist(me, (struct defragment_call){

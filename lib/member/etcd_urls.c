@@ -75,7 +75,8 @@ static struct etcd_urls_entry *entry_for(const struct member *me, raft_id id)
         struct etcd_urls_entry *e = &me->etcd_urls->entries[i];
         if (e->id == id)
             return e;
-        if (e->id == 0 || (!unused && me->replica && !raft_configuration_find(members(me), e->id)))
+        if (e->id == 0 ||
+            (!unused && member_has_replica(me) && !raft_configuration_find(members(me), e->id)))
             unused = e;
     }
     if (unused) {
@@ -88,7 +89,7 @@ static struct etcd_urls_entry *entry_for(const struct member *me, raft_id id)
 /* Returns NULL unless `id` is another member. Before the node has a membership, any id may be one. */
 static struct etcd_urls_entry *entry_of(const struct member *me, raft_id id)
 {
-    bool listed = !me->replica || raft_configuration_find(members(me), id);
+    bool listed = !member_has_replica(me) || raft_configuration_find(members(me), id);
     return id != 0 && id != me->id && listed ? entry_for(me, id) : nullptr;
 }
 
@@ -135,7 +136,7 @@ static void append_others(const struct etcd_urls *r, struct buf *text)
 static const char *own_given_name(const struct member *me)
 {
     const struct member_address *listed =
-        me->replica ? replica_address(me->replica, me->id) : nullptr;
+        member_has_replica(me) ? replica_address(me->replica, me->id) : nullptr;
     const char *given = me->options.etcd ? me->options.etcd->name : nullptr;
     const char *logged = listed && !membership_unclaimed(listed) ? listed->name : me->options.name;
     return given && given_name_valid(given) && strcmp(given, logged) != 0 ? given : nullptr;
@@ -259,7 +260,7 @@ void etcd_urls_traffic(const struct member *me, struct etcd_urls_traffic *out)
     *out = (struct etcd_urls_traffic){.sent_bytes = bytes.sent, .received_bytes = bytes.received};
     out->late_heartbeats =
         peer_transport_late_heartbeats(me->transport, 2 * me->options.heartbeat_interval_ms * 1000);
-    for (uint32_t i = 0; me->replica && i < members(me)->count; i++) {
+    for (uint32_t i = 0; member_has_replica(me) && i < members(me)->count; i++) {
         const struct etcd_urls_entry *e = entry_of(me, members(me)->members[i].id);
         if (!e)
             continue;
@@ -358,7 +359,7 @@ static void answered(void *argument, const struct http_result *result)
 /* Asks the members that have not answered within `age_us`. */
 static void ask(struct member *me, uint64_t age_us, uint64_t now_us)
 {
-    if (!me->options.etcd_url || !me->replica || me->etcd_urls->stopped ||
+    if (!me->options.etcd_url || !member_has_replica(me) || me->etcd_urls->stopped ||
         replica_removed(me->replica))
         return;
     for (uint32_t i = 0; i < members(me)->count; i++) {

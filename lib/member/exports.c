@@ -308,7 +308,7 @@ void member_export(struct member *me, struct api_call *call, kv_version needed,
     size_t slot = 0;
     while (slot < EXPORTS_MAX && s->exports[slot])
         slot++;
-    if (!me->replica) {
+    if (!member_has_replica(me)) {
         api_refuse(call, ERR_SHUTTING_DOWN, "this node is shutting down");
         return;
     }

@@ -20,7 +20,7 @@ static const char *match(const struct member_address *a, const char *url, const 
  * other members or, before the cluster exists, the other nodes of --cluster. */
 static const char *find_peer(const struct member *me, const char *url, const char *name)
 {
-    const struct membership *m = me->replica ? replica_membership(me->replica) : nullptr;
+    const struct membership *m = member_has_replica(me) ? replica_membership(me->replica) : nullptr;
     const char *found = nullptr;
     for (uint32_t i = 0; m && !found && i < m->configuration.count; i++)
         if (m->addresses[i].id != me->id)
@@ -38,7 +38,7 @@ const char *member_peer_at(void *member, const char *url)
 
 static void peer_names(const struct member *me, struct buf *out)
 {
-    const struct membership *m = me->replica ? replica_membership(me->replica) : nullptr;
+    const struct membership *m = member_has_replica(me) ? replica_membership(me->replica) : nullptr;
     const struct member_address *list = m ? m->addresses : me->options.cluster;
     uint32_t count = m ? m->configuration.count : me->options.cluster_count;
     for (uint32_t i = 0; i < count; i++)

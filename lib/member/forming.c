@@ -180,7 +180,7 @@ static void write_cluster(struct forming *f, struct digest cluster_id)
 bool forming_adopt(struct member *me, struct digest cluster_id)
 {
     struct forming *f = me->forming;
-    if (!f || (f->mode == FORMING_SOLO && !f->forbidden) || me->phase == MEMBER_STOPPING)
+    if (!f || (f->mode == FORMING_SOLO && !f->forbidden) || member_stopping(me))
         return false;
     if (!f->writing) {
         f->adopting = true;
@@ -383,8 +383,7 @@ static void hello_came(void *argument, const struct http_result *result)
     struct err err = {};
     f->calls--;
     p->asked = false;
-    if (f->stopped || f->writing || f->mode != FORMING_TOGETHER ||
-        f->member->phase == MEMBER_STOPPING) {
+    if (f->stopped || f->writing || f->mode != FORMING_TOGETHER || member_stopping(f->member)) {
         forming_free(f);
         return;
     }
@@ -441,7 +440,7 @@ static void caller_answered(void *forming, const struct http_result *result)
     f->calls--;
     f->asks_caller = false;
     tls_names_end_visit(me, f->caller_url);
-    if (f->stopped || f->writing || me->phase == MEMBER_STOPPING) {
+    if (f->stopped || f->writing || member_stopping(me)) {
         forming_free(f);
         return;
     }
@@ -498,7 +497,7 @@ static void note_verdict(struct forming *f)
 static void forming_due(void *argument)
 {
     struct forming *f = argument;
-    if (f->writing || f->member->phase == MEMBER_STOPPING)
+    if (f->writing || member_stopping(f->member))
         return;
     ask_caller(f, clock_now_us());
     if (founds(f)) {
@@ -594,7 +593,7 @@ int forming_start(struct member *me, struct err *)
     struct forming *f = mem_zalloc(sizeof(*f));
     f->member = me;
     me->forming = f;
-    me->phase = MEMBER_FORMING;
+    member_enter(me, MEMBER_FORMING);
     f->timer = loop_timer_new(me->loop, forming_due, f);
     f->mode = me->options.standby          ? FORMING_STANDBY
               : me->options.join_count > 0 ? FORMING_JOIN

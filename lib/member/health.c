@@ -40,24 +40,37 @@ static int refuse_while_forming(struct member *me, struct err *err)
     return ERR_NO_LEADER;
 }
 
-int member_admit(struct member *me, unsigned access, const struct api_caller *caller,
-                 struct err *err)
+static int judge_service(struct member *me, unsigned access, struct err *err)
 {
-    if (caller->cluster && me->has_cluster && strcasecmp(caller->cluster, me->site.cluster) != 0) {
-        return err_set(err, ERR_WRONG_CLUSTER, "this is cluster %s, not %.40s", me->site.cluster,
-                       caller->cluster);
-    }
-    if (copies_hold(me) && !(access & API_BEFORE_CLUSTER))
-        return err_set(err, ERR_NO_LEADER, "%s", copies_why_held(me));
-    if ((!me->replica || heal_refuses_clients(me)) && !(access & API_BEFORE_CLUSTER))
+    switch (member_service(me)) {
+    case SERVICE_HELD: return err_set(err, ERR_NO_LEADER, "%s", copies_why_held(me));
+    case SERVICE_REPAIRING:
+    case SERVICE_NO_CLUSTER:
         return heal_has_halted_alone(me) ? refuse_for_good(me, err) : refuse_while_forming(me, err);
-    if (dropin_closed(me) && !(access & API_BEFORE_CLUSTER))
+    case SERVICE_CLOSED:
         return err_set(err, ERR_NO_LEADER, "not serving yet: %s", dropin_describe(me));
-    if (upgrade_awaited(me) && !(access & (API_BEFORE_CLUSTER | API_BEFORE_SWITCH))) {
+    case SERVICE_GATED:
+        if (access & API_BEFORE_SWITCH)
+            break;
         return member_leader(me) ? err_caused(err, ERR_NO_LEADER, CAUSE_OLD_FORMAT,
                                               "not serving yet: %s", upgrade_describe(me))
                                  : err_set(err, ERR_NO_LEADER, "no leader is known");
+    case SERVICE_FULL: break;
     }
+    return 0;
+}
+
+int member_admit(struct member *me, unsigned access, const struct api_caller *caller,
+                 struct err *err)
+{
+    if (caller->cluster && member_knows_cluster(me) &&
+        strcasecmp(caller->cluster, me->site.cluster) != 0) {
+        return err_set(err, ERR_WRONG_CLUSTER, "this is cluster %s, not %.40s", me->site.cluster,
+                       caller->cluster);
+    }
+    const int code = access & API_BEFORE_CLUSTER ? 0 : judge_service(me, access, err);
+    if (code != 0)
+        return code;
     if (!me->faults && (access & API_NEEDS_FAULTS)) {
         return err_set(err, ERR_FORBIDDEN, "faults are not enabled here: %s",
                        me->options.etcd ? "raftkv-etcd has no faults"
@@ -81,7 +94,7 @@ bool member_explain(const struct member *me, const struct api_error *e, struct a
         api_error_from(out, &err, e->outcome);
         return true;
     }
-    if (e->code != ERR_NO_LEADER || !me->replica ||
+    if (e->code != ERR_NO_LEADER || !member_has_replica(me) ||
         !availability_majority_missing(me, why, sizeof(why)) || strstr(e->message, why))
         return false;
     err_set(&err, e->code, "%s: %s", e->message, why);
@@ -105,7 +118,7 @@ static struct failure failure_if(bool fails, int cause, const char *text)
 /* Returns why this node serves no clients yet. A node without a cluster has its own checks. */
 static struct failure not_open(const struct member *me)
 {
-    if (copies_hold(me))
+    if (member_state(me) == MEMBER_HELD)
         return (struct failure){member_seeks_original(me) ? CAUSE_SEEKS_ORIGINAL
                                                           : CAUSE_RUNS_ON_COPY,
                                 copies_why_held(me)};
@@ -117,7 +130,7 @@ static struct failure not_open(const struct member *me)
         return (struct failure){CAUSE_REPAIRING, MEMBER_REPAIRING};
     if (dropin_closed(me))
         return (struct failure){CAUSE_NOT_OPEN, dropin_describe(me)};
-    return failure_if(me->replica && joining_lacks_users(me), CAUSE_JOINING,
+    return failure_if(member_has_replica(me) && joining_lacks_users(me), CAUSE_JOINING,
                       "this node is joining, and has not applied its own addition yet");
 }
 
@@ -130,7 +143,7 @@ static bool is_open(const struct member *me)
 static bool awaits_promotion(const struct member *me)
 {
     const struct raft_member *self =
-        me->replica && !me->dropin
+        member_has_replica(me) && !me->dropin
             ? raft_configuration_find(raft_configuration_latest(replica_raft(me->replica)), me->id)
             : nullptr;
     return self && (self->flags & (RAFT_VOTER | RAFT_AUTO_PROMOTE)) == RAFT_AUTO_PROMOTE;
@@ -213,18 +226,18 @@ static void describe_checks(struct member *me, const struct health_verdict *v, s
 {
     char why[LIMIT_URL_BYTES + 600];
     struct buf forming;
-    if (copies_hold(me)) {
+    if (member_state(me) == MEMBER_HELD) {
         add_check(out, "cluster", not_open(me));
         return;
     }
-    if (!me->replica || heal_refuses_clients(me)) {
+    if (member_service(me) <= SERVICE_NO_CLUSTER) {
         buf_init(&forming, API_REPORT_BYTES);
         const int cause = forming_describe(me, &forming);
         problems_add_check(out, PROBLEM_FAILURE, cause,
                            heal_refuses_clients(me) ? "repair" : "cluster", "%s",
                            forming.data ? (const char *)forming.data : "");
         buf_release(&forming);
-        if (me->replica)
+        if (member_has_replica(me))
             heal_describe(me, out);
         return;
     }
@@ -326,14 +339,14 @@ void member_health(struct member *me, struct api_health *out, struct problems *p
         v.status = HEALTH_UNAVAILABLE;
         problems_add(problems, PROBLEM_FAILURE, closed.cause, nullptr, "%s", closed.text);
     }
-    v.writable &=
-        closed.cause == CAUSE_NONE && !(me->replica && replica_header(me->replica)->over_quota);
+    v.writable &= closed.cause == CAUSE_NONE &&
+                  !(member_has_replica(me) && replica_header(me->replica)->over_quota);
     *out = (struct api_health){.status = statuses[v.status],
                                .serves = v.status != HEALTH_UNAVAILABLE,
                                .ready = is_ready(me, &v),
                                .writable = v.writable,
                                .fault_tolerance = v.fault_tolerance};
-    if (me->replica) {
+    if (member_has_replica(me)) {
         availability_describe(me, false, problems);
         if (timings_describe(me, problems) && v.status == HEALTH_OK)
             out->status = statuses[HEALTH_DEGRADED];

@@ -31,7 +31,7 @@ static const char *asked_last(const struct member *me)
 
 static bool still_waits(const struct member *me)
 {
-    return !me->replica && me->phase != MEMBER_STOPPING && forming_waits(me);
+    return !member_has_replica(me) && !member_stopping(me) && forming_waits(me);
 }
 
 static bool decode_hello(const struct http_result *result, struct hello *h)
@@ -133,7 +133,8 @@ static void answered(void *member, const struct http_result *result)
     struct api_error e = {};
     char why[sizeof(j->why)];
     j->asked = false;
-    if (!me->replica && !forming_waits(me)) /* the node is entering a cluster, or stopping */
+    if (!member_has_replica(me) &&
+        !forming_waits(me)) /* the node is entering a cluster, or stopping */
         return;
     const bool by_member = result->code == 0 && http_result_header(result, "RaftKV-Cluster");
     j->unanswered = by_member ? 0 : j->unanswered + 1;
@@ -146,17 +147,17 @@ static void answered(void *member, const struct http_result *result)
         j->added = true;
         snprintf(why, sizeof(why), "added; waiting for the leader's first message");
     } else if (link_error_decode(result, &e)) {
-        if ((e.code == ERR_UNAUTHENTICATED || e.code == ERR_FORBIDDEN) && !me->replica &&
+        if ((e.code == ERR_UNAUTHENTICATED || e.code == ERR_FORBIDDEN) && !member_has_replica(me) &&
             me->options.tls_members && url_is_tls(asked_last(me))) {
             ask_hello(me, denial_explained);
             return;
         }
         snprintf(why, sizeof(why), "refused: %.200s", reason_of(&e, by_member));
-        if (e.cause == CAUSE_DISPLACED && !me->replica)
+        if (e.cause == CAUSE_DISPLACED && !member_has_replica(me))
             forming_displaced(me);
-        else if (e.code == ERR_BAD_REQUEST && !me->replica)
+        else if (e.code == ERR_BAD_REQUEST && !member_has_replica(me))
             ask_hello(me, judged);
-        else if (e.code == ERR_CONFLICT && !me->replica && me->options.tls_members)
+        else if (e.code == ERR_CONFLICT && !member_has_replica(me) && me->options.tls_members)
             ask_hello(me,
                       hosts_came_again); /* this node may have refused the leader's certificate */
     } else {
@@ -210,7 +211,7 @@ void joining_poll(struct member *me, uint64_t now_us)
 {
     struct joining *j = &me->joining;
     uint64_t patience_us = JOINING_PATIENCE * me->options.election_timeout_ms * 1000;
-    if (!me->replica || me->phase == MEMBER_STOPPING)
+    if (!member_is_active(me))
         return;
     if (raft_leader(replica_raft(me->replica)) != 0 || !replica_not_yet_member(me->replica)) {
         j->alone_us = 0;
@@ -264,7 +265,7 @@ bool joining_lacks_users(const struct member *me)
 {
     if (!me->options.tls && !me->options.etcd)
         return false;
-    if (!me->replica || heal_refuses_clients(me))
+    if (member_service(me) <= SERVICE_NO_CLUSTER)
         return me->forming != nullptr || heal_refuses_clients(me);
     raft_index applied = replica_applied_index(me->replica),
                removed = raft_removed_index(replica_raft(me->replica));

@@ -94,7 +94,7 @@ static void ask(struct member *me, size_t at, const char *url, const char *optio
 void listed_nodes_poll(struct member *me, uint64_t now_us)
 {
     const struct member_options *o = &me->options;
-    if (!me->replica || member_stopping(me) || now_us < me->listed_nodes->due_us)
+    if (!member_is_active(me) || now_us < me->listed_nodes->due_us)
         return;
     me->listed_nodes->due_us = now_us + again_us;
     for (uint32_t i = 0; i < o->cluster_count; i++)

@@ -78,7 +78,7 @@ static void disk_answered(struct work *w)
         entry_unref(d->entries[i]);
     }
     mem_free(d->entries);
-    if (d->code == ERR_CORRUPT && r->member->replica)
+    if (d->code == ERR_CORRUPT && member_has_replica(r->member))
         heal_log_damaged(r->member, d->damage, d->err.text);
     if (d->code != 0) /* if a compaction is the cause, the next request finds that out */
         err_set(&r->failure, ERR_NO_LEADER,
@@ -160,7 +160,7 @@ static int begin_page(struct page_read *r, struct err *err)
 
 static bool leads(const struct member *me)
 {
-    return me->replica && raft_state(replica_raft(me->replica)) == RAFT_LEADER;
+    return member_has_replica(me) && raft_state(replica_raft(me->replica)) == RAFT_LEADER;
 }
 
 /* Returns whether the call can be answered. */

@@ -73,16 +73,22 @@ void member_give_up(struct member *me, const struct err *err)
 
 /* ---- other members ---- */
 
+void member_name_cluster(struct member *me, struct digest id)
+{
+    me->cluster_id = id;
+    hex128(id, me->site.cluster);
+}
+
 const struct member_address *member_leader(const struct member *me)
 {
-    raft_id leader = me->replica ? raft_leader(replica_raft(me->replica)) : 0;
+    raft_id leader = member_has_replica(me) ? raft_leader(replica_raft(me->replica)) : 0;
     return leader != 0 ? member_address_of(me, leader) : nullptr;
 }
 
 const char *member_name_of(const struct member *me, raft_id id)
 {
     const struct member_address *a =
-        id != 0 && me->replica ? replica_address(me->replica, id) : nullptr;
+        id != 0 && member_has_replica(me) ? replica_address(me->replica, id) : nullptr;
     return a ? a->name : "";
 }
 
@@ -90,12 +96,12 @@ const char *member_name_of(const struct member *me, raft_id id)
 
 bool member_paused(const struct member *me)
 {
-    return me->faults && faults_have(me->faults, API_FAULT_PAUSE) && me->phase != MEMBER_STOPPING;
+    return me->faults && faults_have(me->faults, API_FAULT_PAUSE) && !member_stopping(me);
 }
 
 void member_wake(struct member *me)
 {
-    if (me->replica)
+    if (member_has_replica(me))
         loop_timer_at(me->tick, replica_wake_us(me->replica));
 }
 
@@ -110,7 +116,7 @@ static void note_progress(struct member *me, uint64_t now_us)
 static void tick_due(void *argument)
 {
     struct member *me = argument;
-    if (me->replica && !member_paused(me)) {
+    if (member_has_replica(me) && !member_paused(me)) {
         uint64_t now_us = clock_now_us();
         space_tick(me, now_us);
         note_progress(me, now_us);
@@ -129,7 +135,7 @@ static void note_commit(struct member *me)
 
 bool member_turn(struct member *me, uint64_t now_us)
 {
-    if (!me->replica || member_paused(me))
+    if (!member_has_replica(me) || member_paused(me))
         return false;
     space_turn(me, now_us);
     note_progress(me, now_us);
@@ -163,7 +169,7 @@ static void expired_known(struct work *w)
     struct machine_expired *e = (struct machine_expired *)w;
     struct member *me = e->owner;
     me->expired_asked = false;
-    if (me->replica)
+    if (member_has_replica(me))
         replica_sessions_expired(me->replica, e->ids, e->count, clock_now_us());
 }
 
@@ -177,15 +183,15 @@ static void second_passed(void *argument)
     heal_poll(me, now_us);
     archives_poll(me->archives, now_us);
     space_poll(me, now_us);
-    if (me->replica && raft_leader_ready(replica_raft(me->replica)) && !me->expired_asked &&
-        !replica_installing(me->replica) && !heal_refuses_clients(me)) {
+    if (member_service(me) >= SERVICE_CLOSED && raft_leader_ready(replica_raft(me->replica)) &&
+        !me->expired_asked && !replica_installing(me->replica)) {
         me->expired_asked = true;
         me->expired.work.done = expired_known;
         me->expired.owner = me;
         me->expired.cluster_time_ms = replica_cluster_time_ms(me->replica, now_us);
         machine_post_expired(me->machine, &me->expired);
     }
-    if (me->replica)
+    if (member_has_replica(me))
         replica_probe_disk(me->replica, now_us);
     if (me->snapshots)
         snapshots_poll(me, now_us);
@@ -205,10 +211,10 @@ static kv_version site_applied(const struct api_site *site)
 {
     const struct member *me =
         (const struct member *)((const char *)site - offsetof(struct member, site));
-    const struct state_header *h = me->replica ? replica_header(me->replica) : nullptr;
     /* The version of an incomplete copy may be its own, which says nothing about the source. That of a cluster
      * which is not open yet may fall. */
-    return h && h->mirror_role != MIRROR_COPYING && !dropin_closed(me) && !heal_refuses_clients(me)
+    return member_service(me) >= SERVICE_GATED &&
+                   replica_header(me->replica)->mirror_role != MIRROR_COPYING
                ? replica_applied_version(me->replica)
                : 0;
 }
@@ -221,9 +227,14 @@ struct member *member_new(struct loop *loop, const struct member_options *option
     me->site = (struct api_site){.name = options->name, .term = "0", .applied = site_applied};
     me->auth = auth_new();
     me->started_us = clock_now_us();
-    me->disk_free = UINT64_MAX;
     me->tick = loop_timer_new(loop, tick_due, me);
     me->second = loop_timer_new(loop, second_passed, me);
+    me->space = space_new();
+    me->ballast = ballast_new(me);
+    me->peer_errors = peer_errors_new();
+    me->availability = availability_new();
+    me->gate = upgrade_gate_new();
+    me->said = member_io_said_new();
     me->etcd_urls = etcd_urls_new(me);
     me->copies = copies_new(me);
     me->listed_nodes = listed_nodes_new();
@@ -252,8 +263,8 @@ void member_run(struct member *me)
 
 void member_shutdown(struct member *me)
 {
-    me->phase = MEMBER_STOPPING;
-    if (!me->replica)
+    me->stopping = true;
+    if (!member_has_replica(me))
         return;
     replica_shutdown(me->replica);
     if (raft_state(replica_raft(me->replica)) == RAFT_LEADER)
@@ -263,7 +274,7 @@ void member_shutdown(struct member *me)
 
 bool member_transferring(const struct member *me)
 {
-    return me->replica && raft_handing_over(replica_raft(me->replica));
+    return member_has_replica(me) && raft_handing_over(replica_raft(me->replica));
 }
 
 /* The replica is freed first. It answers the writes that it has proposed with an unknown
@@ -279,6 +290,7 @@ void member_leave(struct member *me)
     etcd_urls_stop(me);
     replica_free(me->replica);
     me->replica = nullptr;
+    member_enter(me, MEMBER_LEFT);
     log_reads_stop(me);
     snapshots_leave(me);
     if (me->done)
@@ -305,7 +317,7 @@ void member_close(struct member *me)
     me->machine = nullptr;
     disk_stop(me->disk);
     me->disk = nullptr;
-    worker_stop(me->ballast.worker);
+    ballast_stop(me->ballast);
     if (me->done)
         done_run(me->done);
     mem_free(me->snapshots);
@@ -330,7 +342,12 @@ void member_free(struct member *me)
     listed_nodes_free(me->listed_nodes);
     peer_urls_free(me);
     dropin_free(me->dropin);
-    mem_free(me->shard_urls);
+    mem_free(me->space);
+    mem_free(me->ballast);
+    mem_free(me->peer_errors);
+    mem_free(me->availability);
+    mem_free(me->gate);
+    mem_free(me->said);
     faults_free(me->faults);
     auth_free(me->auth);
     mem_free(me);
@@ -405,7 +422,7 @@ struct link member_link(const struct member *me)
 
 uint64_t member_data_format(const struct member *me)
 {
-    return me->replica && !heal_lacks_state(me) ? state_format(replica_header(me->replica)) : 0;
+    return member_state(me) == MEMBER_RUNNING ? state_format(replica_header(me->replica)) : 0;
 }
 
 const struct kv_restored *member_restored(const struct member *me)
@@ -420,5 +437,5 @@ uint64_t member_started_us(const struct member *me)
 
 bool member_stopping(const struct member *me)
 {
-    return me->phase == MEMBER_STOPPING;
+    return me->stopping;
 }

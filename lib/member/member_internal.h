@@ -2,6 +2,7 @@
  * The private state of a member, shared by the files of lib/member.
  *
  *   member.c         life cycle and periodic work
+ *   states.c         the states, their transitions and their invariants
  *   startup.c        opening the stores and starting the replica
  *   member_io.c      the replica's I/O, and the replies of peers
  *   peers.c          /raft/message and /raft/hello
@@ -50,6 +51,7 @@
 #include "lib/member/calls.h"
 #include "lib/member/heal/heal.h"
 #include "lib/member/member.h"
+#include "lib/member/states.h"
 #include "lib/net/http/http_client.h"
 #include "lib/net/http/http_route.h"
 #include "lib/net/link.h"
@@ -79,49 +81,6 @@ struct joining {
     char why[1024];    /* the result of the last request, as text */
 };
 
-/* A refused Raft message; see peer_errors.c. */
-struct refusal {
-    raft_id by;
-    bool lasts;
-    raft_index needed; /* the refusal ends when the member has this entry */
-    uint64_t said_us;  /* when it was last logged */
-    uint64_t last_us;
-    int cause; /* with which /health reports it */
-    char what[400];
-};
-
-/* The state of availability.c. */
-struct availability {
-    struct health_view health;
-    struct peer_troubles said; /* the members' troubles as last logged */
-    uint64_t alone_us;         /* since when no leader has been known */
-    uint64_t replied_us;       /* when another member last replied to a message of Raft */
-    uint64_t why_us;
-    char why[512];                       /* the last logged reason why there is no leader */
-    raft_id repairing[RAFT_MEMBERS_MAX]; /* by position in the configuration; 0 for the others */
-};
-
-enum member_phase { MEMBER_STARTING, MEMBER_FORMING, MEMBER_SERVING, MEMBER_STOPPING };
-
-struct ballast {
-    struct worker *worker;
-    struct work work;
-    int code;        /* result of creating the file */
-    bool busy;       /* `work` is with the worker thread */
-    bool drop_waits; /* the file must be deleted once that work has ended */
-    bool held;
-    uint64_t bytes; /* of the file, at the last space_poll() */
-};
-
-/* What a member does while its state is below STATE_FORMAT_SERVED; see upgrade.c. */
-struct format_gate {
-    uint64_t led_us;   /* when a leader was first known, or 0 */
-    uint64_t due_us;   /* the earliest time for a leader's next attempt to switch */
-    uint64_t asked_us; /* when a follower last sent its request */
-    struct link_call request;
-    char why[600]; /* empty unless the leader has refused it */
-};
-
 struct member {
     struct member_options options;
     struct faults *faults; /* NULL unless faults are enabled */
@@ -136,7 +95,7 @@ struct member {
     struct done_queue *done;
     struct disk *disk;
     struct machine *machine;
-    struct replica *replica; /* NULL until there is a cluster */
+    struct replica *replica; /* NULL unless member_has_replica() */
     struct auth *auth;       /* as of the last entry that the state machine has reported */
     struct snapshots *snapshots;
     struct forming *forming;
@@ -145,77 +104,43 @@ struct member {
     struct healing *healing;
     struct archives *archives;
     struct timings *timings;
+    struct space *space;
+    struct ballast *ballast;
     struct page_read *page_reads; /* see log_reads.c */
     struct joining joining;
     struct calls calls;
-    struct refusal refusals[RAFT_MEMBERS_MAX];     /* members' refusals of this leader's appends */
-    struct refusal tls_failures[RAFT_MEMBERS_MAX]; /* why TLS with each member fails */
-    struct refusal refused_here; /* the last peer message that this node refused */
-    struct {
-        raft_id id;
-        uint64_t said_us;
-    } strangers[RAFT_MEMBERS_MAX]; /* members of other clusters that have been logged */
-    uint64_t stranger_us;          /* when one of them was last encountered */
-    struct availability availability;
-    /* Members that this leader has logged as having a rolled-back disk. */
-    raft_id older[RAFT_MEMBERS_MAX];
-    uint32_t older_count;
-    /* If this node's disk was rolled back, the last index it had acknowledged. */
-    raft_index older_here;
+    struct peer_errors *peer_errors;
+    struct availability *availability;
     struct discovery discovery; /* where the members can be reached now; see addresses.c */
     struct copies *copies;
     struct listed_nodes *listed_nodes;
     struct etcd_urls *etcd_urls;
     struct former_timeout *former_timeout; /* NULL in a run that only repairs */
     struct tls_names *names;
-    char partner_urls[MIRROR_URLS_BYTES]; /* see member_partner */
-    char *shard_urls; /* see member_shards; separated by commas, and may be NULL */
-    bool names_due;   /* a member was found at another address */
     struct loop_timer *tick, *second;
 
-    enum member_phase phase;
+    enum member_state state; /* only member_enter() changes it */
+    bool stopping;           /* see member_shutdown */
     raft_id id;
-    bool has_cluster;
     struct digest cluster_id;
     uint64_t kv_generation;
     struct kv_restored restored; /* the restore that created this cluster, if any */
     uint64_t started_us;
-    /* Free bytes for the data directory, and the lesser of that and the free bytes for raft.db,
-     * which may be a link to another disk. */
-    uint64_t disk_free, least_free;
-    uint64_t bulk_limit;                         /* see replica_bulk_limit */
-    uint64_t flusher_cpu_us, flusher_sampled_us; /* at the last space_poll() */
-    raft_index commit_noted;                     /* as last given to the disk thread */
-    uint64_t space_polled;                       /* replica_written() at the last space_poll() */
-    uint64_t space_added; /* about how much the entries applied since then add to kv.db */
-    /* One past the index of the last flush that space.c requested. */
-    raft_index flush_asked;
-    bool memtables_grown;        /* they are larger than in a small store */
+    raft_index commit_noted;     /* as last given to the disk thread */
     kv_version large_compaction; /* see state_large_compaction */
-    struct ballast ballast;
-    uint64_t log_excess;               /* what the next compaction may free */
-    uint64_t space_soon, deletes_soon; /* for writes and deletes, after that and the next flush */
-    uint64_t
-        space_due_us; /* writes wait for it until then; 0: none has been refused since the last one fitted */
-    uint64_t space_seen_us;       /* when there last was space for writes */
-    uint64_t space_busy_until_us; /* until then, much has been written lately */
-    uint64_t cuts_told, cuts_quiet_us;
-    bool space_told, space_small;
-    bool space_gone; /* a write ran out of space, and free space has not been confirmed since */
-    bool failed;     /* the node stops with the error in `fatal` */
+    bool failed;                 /* the node stops with the error in `fatal` */
     struct err fatal;
 
     struct waiter *waiters;           /* see changes.c */
     struct held_change *held_changes; /* see change_guard.c */
     struct upgrade *upgrade;          /* the one in progress; see upgrade.c */
     struct preference *preference;    /* the change in progress; see zones.c */
-    struct format_gate gate;
+    struct format_gate *gate;
     bool expired_asked;
 
     /* What has been logged already, so that it is not repeated. */
-    raft_index configuration_said;
-    uint64_t zone_transfers_said, slow_hand_overs_said, format_said;
-    bool searching_said, diverged_said, removed_said;
+    struct io_said *said; /* by member_io.c */
+    uint64_t zone_transfers_said, slow_hand_overs_said;
     struct machine_expired expired;
     struct member_stats stats;
 };
@@ -223,7 +148,8 @@ struct member {
 /* ---- member.c ---- */
 /* Stops the event loop, after which member_failure() returns the error. */
 void member_give_up(struct member *me, const struct err *err);
-void member_log_fatal(void *member, const struct err *err); /* member_fatal, for the log */
+void member_name_cluster(struct member *me, struct digest id); /* see member_knows_cluster */
+void member_log_fatal(void *member, const struct err *err);    /* member_fatal, for the log */
 /* Returns whether this node has TLS, and neither accepts nor makes connections without it. */
 bool member_tls_only(const struct member *me);
 void member_wake(struct member *me); /* sets the timer to the replica's next wake time */
@@ -237,6 +163,7 @@ void member_enter_cluster(struct member *me, struct digest cluster_id,
                           const struct membership *first);
 
 /* ---- member_io.c ---- */
+struct io_said *member_io_said_new(void);
 struct replica_io member_io(struct member *me);
 void member_io_membership(void *member,
                           const struct membership *latest); /* replica_io.membership */
@@ -260,6 +187,7 @@ int tls_required_judge_newcomer(const struct member *me, const struct http_resul
                                 const char *url, struct err *err);
 
 /* ---- upgrade.c ---- */
+struct format_gate *upgrade_gate_new(void);
 /* Returns whether a change of members is in progress, or has replaced the configuration `since`. */
 bool upgrade_members_changed(const struct member *me, raft_index since);
 void upgrade_hello_headers(const struct member *me, struct reply *reply);
@@ -289,6 +217,7 @@ void member_hello(struct member *me, struct hello *h);
 void reply_hello(struct member *me, struct http_request *r, const struct http_header *extra);
 
 /* ---- peer_errors.c ---- */
+struct peer_errors *peer_errors_new(void);
 void peer_errors_conflict(struct member *me, raft_id member); /* it has a commit conflict */
 /* What a leader reports of such a member. */
 #define PEER_ERRORS_CONFLICT                                                                       \
@@ -317,7 +246,10 @@ bool peer_errors_describe(const struct member *me, struct problems *problems);
 void peer_errors_forget(struct member *me); /* called when this node is not the leader */
 
 /* ---- availability.c ---- */
-void availability_start(struct member *me); /* called as soon as there is a replica */
+struct availability *availability_new(void);
+const struct health_view *availability_view(const struct member *me);
+void availability_note_reply(struct member *me); /* another member has replied to Raft */
+void availability_start(struct member *me);      /* called as soon as there is a replica */
 void availability_poll(struct member *me,
                        uint64_t now_us); /* also called before each health report */
 void availability_turn(struct member *me, uint64_t now_us);
@@ -454,6 +386,7 @@ bool zones_answered(struct member *me, struct replica_request *r, const struct r
 /* ---- tls_names.c ---- */
 /* Called at startup, with `m` NULL, and whenever the membership has changed. */
 void tls_names_update(struct member *me, const struct membership *m);
+void tls_names_moved(struct member *me); /* a member was found at another address */
 void tls_names_heard(struct member *me, const struct hello *h); /* a member has answered a hello */
 
 /* ---- snapshots*.c ---- */
@@ -500,6 +433,15 @@ void backup_flushed(struct member *me, raft_index index); /* called after a flus
 const char *member_peer_at(void *member, const char *url); /* a fault_peer_at callback */
 
 /* ---- space.c ---- */
+struct space_figures {
+    uint64_t disk_free;    /* for the data directory; UINT64_MAX until it has been measured */
+    uint64_t least_free;   /* the lesser of that and the free bytes for raft.db */
+    uint64_t deletes_soon; /* for deletes, after the next flush and compaction of the log */
+    uint64_t bulk_limit;   /* see replica_bulk_limit */
+};
+struct space *space_new(void);
+struct space_figures space_figures(const struct member *me); /* as last measured */
+void space_measure_directory(struct member *me);             /* updates only `disk_free` */
 void space_start(struct member *me); /* called before the stores are opened */
 /* Sizes the memtables; first called before log replay. */
 void space_memtables(struct member *me);
@@ -513,11 +455,16 @@ void space_turn(struct member *me, uint64_t now_us); /* polls after every few Mi
 void space_tick(struct member *me, uint64_t now_us);
 
 /* ---- ballast.c ---- */
+struct ballast *ballast_new(struct member *me);
 int ballast_start(struct member *me, struct err *err);
 /* Creates or deletes the ballast file as needed; called by space_poll(). `spare` is the free
  * space beyond the reserve. `wanted` means that something cannot be written without the file's space,
  * and `full` that a write to raft.db or kv.db has run out of space. */
 void ballast_keep(struct member *me, uint64_t spare, bool wanted, bool full);
 uint64_t ballast_to_come(const struct ballast *b); /* bytes that the file is about to occupy */
+bool ballast_is_busy(const struct ballast *b);     /* the file is being created or deleted */
+/* Returns whether a write ran out of space, and free space has not been confirmed since. */
+bool ballast_space_is_gone(const struct ballast *b);
+void ballast_stop(struct ballast *b);
 
 #endif

@@ -14,6 +14,17 @@
 #include "lib/member/timings.h"
 #include "lib/replica/hand_over.h"
 
+/* What has been logged already, so that it is not repeated. */
+struct io_said {
+    raft_index configuration;
+    bool searching, diverged, removed;
+};
+
+struct io_said *member_io_said_new(void)
+{
+    return mem_zalloc(sizeof(struct io_said));
+}
+
 /* ---- requests from the replica ---- */
 
 static void written(struct work *w)
@@ -23,7 +34,7 @@ static void written(struct work *w)
     uint64_t persist = dw->persist;
     hist_record(&me->stats.persist, dw->batch_us);
     mem_free(dw);
-    if (me->replica)
+    if (member_has_replica(me))
         replica_persisted(me->replica, persist, clock_now_us());
 }
 
@@ -51,7 +62,7 @@ static void applied(struct work *w)
     /* After a crash, a node decides by the users in kv.db until it hears from a leader. */
     if (auth_version(me->auth) != rights && a->count > 0)
         machine_flush_soon(me->machine, a->results[a->count - 1].result.index);
-    if (me->replica && !replica_halted(me->replica)) {
+    if (member_has_replica(me) && !replica_halted(me->replica)) {
         uint64_t now_us = clock_now_us();
         bool was_joining = joining_lacks_users(me);
         replica_write_buffer_size(me->replica, a->write_buffer_bytes, now_us);
@@ -95,11 +106,12 @@ static void log_was_read(struct work *w)
 {
     struct disk_read *r = (struct disk_read *)w;
     struct member *me = r->owner;
-    if (me->replica && r->code == ERR_CORRUPT) { /* the follower will get a snapshot instead */
+    if (member_has_replica(me) &&
+        r->code == ERR_CORRUPT) { /* the follower will get a snapshot instead */
         heal_log_damaged(me, r->damage, r->err.text);
         r->code = ERR_AGAIN;
     }
-    if (me->replica) {
+    if (member_has_replica(me)) {
         replica_log_read(me->replica, r->id, r->code, r->entries, r->count, clock_now_us());
     } else {
         for (size_t i = 0; i < r->count; i++)
@@ -121,7 +133,7 @@ static void io_log_read(void *self, uint64_t id, raft_index first, raft_index la
     r->first = first;
     r->last = last;
     r->bytes_max = bytes_max;
-    if (me->replica && me->options.heal != MEMBER_HEAL_OFF)
+    if (member_has_replica(me) && me->options.heal != MEMBER_HEAL_OFF)
         r->applied = replica_applied_index(me->replica);
     worker_post(disk_worker(me->disk), &r->work);
 }
@@ -169,9 +181,9 @@ static void say_configuration(struct member *me, const struct membership *latest
 {
     char names[RAFT_MEMBERS_MAX * (LIMIT_NAME_BYTES + 1) + 1] = "";
     size_t len = 0;
-    if (latest->configuration.index == me->configuration_said)
+    if (latest->configuration.index == me->said->configuration)
         return;
-    me->configuration_said = latest->configuration.index;
+    me->said->configuration = latest->configuration.index;
     for (uint32_t i = 0; i < latest->configuration.count; i++) {
         len += (size_t)snprintf(names + len, sizeof(names) - len, "%s%s", i > 0 ? "," : "",
                                 latest->addresses[i].name);
@@ -212,7 +224,7 @@ static void say_stall(const struct member *me, bool begins)
 static void io_stepped(void *self, const struct raft_event *event, const struct raft_update *, int)
 {
     struct member *me = self;
-    if (!me->replica) /* NULL while replica_new() is running */
+    if (!member_has_replica(me)) /* NULL while replica_new() is running */
         return;
     me->clients.stepped(me->clients.self, replica_raft(me->replica), event->now_us);
     if (event->type == RAFT_STALL && event->ok && !replica_stalled(me->replica) &&
@@ -232,10 +244,10 @@ static void say_state(struct member *me, const char *leader)
 {
     const struct raft *raft = replica_raft(me->replica);
     bool searching = raft_leader(raft) == 0;
-    log_write(searching && me->searching_said ? LOG_DEBUG : LOG_INFO, "state",
+    log_write(searching && me->said->searching ? LOG_DEBUG : LOG_INFO, "state",
               "state=%s term=%llu leader=%s", raft_state_name(raft_state(raft)),
               (unsigned long long)raft_term_current(raft), *leader ? leader : "-");
-    me->searching_said = searching;
+    me->said->searching = searching;
 }
 
 void member_io_state_changed(void *self)
@@ -245,16 +257,16 @@ void member_io_state_changed(void *self)
     const char *leader = note_leader(me);
     snprintf(me->site.term, sizeof(me->site.term), "%llu",
              (unsigned long long)raft_term_current(raft));
-    if (replica_diverged(me->replica) && !me->diverged_said &&
+    if (replica_diverged(me->replica) && !me->said->diverged &&
         !replica_commit_conflict(me->replica) && !heal_has_conflict(me)) {
-        me->diverged_said = true;
+        me->said->diverged = true;
         log_error("state diverged",
                   "what=\"the digest of kv.db differs from that of a majority, so this node is "
                   "quarantined: it serves no reads and does not stay leader until its state is "
                   "replaced\"");
     }
-    if (replica_removed(me->replica) && !me->removed_said) {
-        me->removed_said = true;
+    if (replica_removed(me->replica) && !me->said->removed) {
+        me->said->removed = true;
         log_warn("removed",
                  "configuration=%llu what=\"this node is not a member of the cluster any more, so "
                  "it serves no clients and never campaigns; to add it again, empty its data "
@@ -295,7 +307,7 @@ void member_peer_replied(void *self, const struct peer_request_info *asked,
                          const struct peer_message *reply)
 {
     struct member *me = self;
-    if (me->replica) {
+    if (member_has_replica(me)) {
         uint64_t now_us = clock_now_us();
         char zone[LIMIT_ZONE_BYTES + 1];
         replica_peer_zone(me->replica, asked->to,
@@ -315,7 +327,7 @@ void member_peer_replied(void *self, const struct peer_request_info *asked,
 void member_peer_delivering(void *self, raft_id peer, uint64_t age_us)
 {
     struct member *me = self;
-    if (me->replica && !member_paused(me))
+    if (member_has_replica(me) && !member_paused(me))
         replica_append_delivers(me->replica, peer, age_us, clock_now_us());
 }
 
@@ -323,7 +335,7 @@ void member_peer_failed(void *self, const struct peer_request_info *asked, int c
                         const struct peer_refusal *refusal)
 {
     struct member *me = self;
-    if (!me->replica)
+    if (!member_has_replica(me))
         return;
     if (code == ERR_OVERLOADED && !refusal && !raft_message_has_entries(asked->type))
         /* Too many were in flight, so this one was never sent; that says nothing about the peer. */

@@ -13,6 +13,7 @@
 #include "lib/api/problems.h"
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
+#include "lib/base/mem.h"
 #include "lib/member/member_internal.h"
 
 enum {
@@ -23,6 +24,38 @@ enum {
     PEER_ERRORS_TLS_US =
         10000000, /* how long a failure of TLS is reported if no hello follows it */
 };
+
+/* A refused Raft message. */
+struct refusal {
+    raft_id by;
+    bool lasts;
+    raft_index needed; /* the refusal ends when the member has this entry */
+    uint64_t said_us;  /* when it was last logged */
+    uint64_t last_us;
+    int cause; /* with which /health reports it */
+    char what[400];
+};
+
+struct peer_errors {
+    struct refusal refusals[RAFT_MEMBERS_MAX];     /* members' refusals of this leader's appends */
+    struct refusal tls_failures[RAFT_MEMBERS_MAX]; /* why TLS with each member fails */
+    struct refusal refused_here; /* the last peer message that this node refused */
+    struct {
+        raft_id id;
+        uint64_t said_us;
+    } strangers[RAFT_MEMBERS_MAX]; /* members of other clusters that have been logged */
+    uint64_t stranger_us;          /* when one of them was last encountered */
+    /* Members that this leader has logged as having a rolled-back disk. */
+    raft_id older[RAFT_MEMBERS_MAX];
+    uint32_t older_count;
+    /* If this node's disk was rolled back, the last index it had acknowledged. */
+    raft_index older_here;
+};
+
+struct peer_errors *peer_errors_new(void)
+{
+    return mem_zalloc(sizeof(struct peer_errors));
+}
 
 static bool only_for_now(int code)
 {
@@ -79,11 +112,11 @@ void peer_errors_heard(struct member *me, raft_id by, int code, const struct pee
 {
     const struct raft *raft = replica_raft(me->replica);
     raft_index match = raft_match_index(raft, by);
-    char what[sizeof(me->refusals[0].what)], quoted[2 * sizeof(what)];
+    char what[sizeof(me->peer_errors->refusals[0].what)], quoted[2 * sizeof(what)];
     struct refusal *f;
     if (only_for_now(code) || raft_state(raft) != RAFT_LEADER ||
         !raft_configuration_find(raft_configuration_latest(raft), by) ||
-        (f = find_or_make(me, me->refusals, by)) == nullptr)
+        (f = find_or_make(me, me->peer_errors->refusals, by)) == nullptr)
         return;
     f->lasts = true;
     f->cause =
@@ -104,11 +137,11 @@ void peer_errors_heard(struct member *me, raft_id by, int code, const struct pee
 void peer_errors_tls(struct member *me, raft_id to, const char *url,
                      const struct http_result *result)
 {
-    char what[sizeof(me->tls_failures[0].what)], quoted[2 * sizeof(what)];
+    char what[sizeof(me->peer_errors->tls_failures[0].what)], quoted[2 * sizeof(what)];
     struct api_error said;
     struct refusal *f;
     if (!raft_configuration_find(raft_configuration_latest(replica_raft(me->replica)), to) ||
-        (f = find_or_make(me, me->tls_failures, to)) == nullptr)
+        (f = find_or_make(me, me->peer_errors->tls_failures, to)) == nullptr)
         return;
     bool refused = result->code == 0 && result->status != 200 &&
                    api_error_decode(result->body, &said, nullptr) == 0 &&
@@ -146,8 +179,8 @@ static raft_index owed_by(const struct member *me, raft_id member)
 
 static bool is_older(const struct member *me, raft_id member)
 {
-    for (uint32_t i = 0; i < me->older_count; i++)
-        if (me->older[i] == member)
+    for (uint32_t i = 0; i < me->peer_errors->older_count; i++)
+        if (me->peer_errors->older[i] == member)
             return true;
     return false;
 }
@@ -156,19 +189,20 @@ static bool is_older(const struct member *me, raft_id member)
  * the rollback from a rejected append, and an accepted one may complete the recovery. */
 static void look_at_copy(struct member *me, const struct raft_message *reply)
 {
+    struct peer_errors *p = me->peer_errors;
     bool was_older = is_older(me, reply->from);
     raft_index lost_up_to = reply->accepted && !was_older ? 0 : owed_by(me, reply->from);
     const char *name = member_name_of(me, reply->from);
     uint32_t kept = 0;
-    if (lost_up_to > 0 && !was_older && me->older_count < RAFT_MEMBERS_MAX) {
-        me->older[me->older_count++] = reply->from;
+    if (lost_up_to > 0 && !was_older && p->older_count < RAFT_MEMBERS_MAX) {
+        p->older[p->older_count++] = reply->from;
         log_warn("older copy", "member=%s acknowledged=%llu what=\"%s: %s\"", name,
                  (unsigned long long)lost_up_to, name, older_words);
     } else if (lost_up_to == 0 && was_older) {
-        for (uint32_t i = 0; i < me->older_count; i++)
-            if (me->older[i] != reply->from)
-                me->older[kept++] = me->older[i];
-        me->older_count = kept;
+        for (uint32_t i = 0; i < p->older_count; i++)
+            if (p->older[i] != reply->from)
+                p->older[kept++] = p->older[i];
+        p->older_count = kept;
         log_info("older copy",
                  "member=%s what=\"%s has recovered all entries that it had acknowledged\"", name,
                  name);
@@ -194,13 +228,13 @@ static void look_for_contradiction(struct member *me, const struct raft_message 
 void peer_errors_answered(struct member *me, const struct raft_message *reply)
 {
     struct refusal *f;
-    me->availability.replied_us = loop_now_us(me->loop);
+    availability_note_reply(me);
     if (reply->type == RAFT_APPEND_REPLY && raft_state(replica_raft(me->replica)) == RAFT_LEADER) {
         look_at_copy(me, reply);
         look_for_contradiction(me, reply);
     }
     if (reply->type != RAFT_APPEND_REPLY || !reply->accepted ||
-        (f = find(me->refusals, reply->from)) == nullptr || !f->lasts ||
+        (f = find(me->peer_errors->refusals, reply->from)) == nullptr || !f->lasts ||
         raft_match_index(replica_raft(me->replica), reply->from) < f->needed)
         return;
     f->lasts = false;
@@ -213,8 +247,8 @@ bool peer_errors_last(const struct member *me, raft_id by)
     if (is_older(me, by))
         return true;
     for (size_t i = 0; i < RAFT_MEMBERS_MAX; i++)
-        if (me->refusals[i].by == by)
-            return me->refusals[i].lasts;
+        if (me->peer_errors->refusals[i].by == by)
+            return me->peer_errors->refusals[i].lasts;
     return false;
 }
 
@@ -222,7 +256,7 @@ bool peer_errors_last(const struct member *me, raft_id by)
 
 void peer_errors_own(struct member *me, int cause, const char *why)
 {
-    struct refusal *f = &me->refused_here;
+    struct refusal *f = &me->peer_errors->refused_here;
     char what[sizeof(f->what)], quoted[2 * sizeof(what)];
     f->last_us = clock_now_us();
     f->cause = cause;
@@ -233,24 +267,25 @@ void peer_errors_own(struct member *me, int cause, const char *why)
 
 void peer_errors_stranger(struct member *me, raft_id id, const char *what)
 {
+    struct peer_errors *p = me->peer_errors;
     uint64_t now_us = clock_now_us();
     char quoted[2 * ERR_TEXT_BYTES];
     size_t at = 0;
-    me->stranger_us = now_us;
-    for (size_t i = 1; i < RAFT_MEMBERS_MAX && me->strangers[at].id != id; i++)
-        if (me->strangers[i].id == id || me->strangers[i].said_us < me->strangers[at].said_us)
+    p->stranger_us = now_us;
+    for (size_t i = 1; i < RAFT_MEMBERS_MAX && p->strangers[at].id != id; i++)
+        if (p->strangers[i].id == id || p->strangers[i].said_us < p->strangers[at].said_us)
             at = i;
-    if (me->strangers[at].id == id && now_us - me->strangers[at].said_us < PEER_ERRORS_AGAIN_US)
+    if (p->strangers[at].id == id && now_us - p->strangers[at].said_us < PEER_ERRORS_AGAIN_US)
         return;
-    me->strangers[at].id = id;
-    me->strangers[at].said_us = now_us;
+    p->strangers[at].id = id;
+    p->strangers[at].said_us = now_us;
     log_warn("other cluster", "what=%s", log_quote(what, quoted, sizeof(quoted)));
 }
 
 void peer_errors_turn(struct member *me)
 {
     raft_index lost_up_to = raft_lost_index(replica_raft(me->replica));
-    if (lost_up_to == me->older_here)
+    if (lost_up_to == me->peer_errors->older_here)
         return;
     if (lost_up_to > 0) {
         log_warn("older copy", "acknowledged=%llu what=\"this node: %s\"",
@@ -259,18 +294,19 @@ void peer_errors_turn(struct member *me)
         log_info("older copy",
                  "what=\"this node has recovered all entries that it had acknowledged\"");
     }
-    me->older_here = lost_up_to;
+    me->peer_errors->older_here = lost_up_to;
 }
 
 /* ---- in either role ---- */
 
 bool peer_errors_describe(const struct member *me, struct problems *problems)
 {
-    const struct refusal *own = &me->refused_here;
-    const struct raft *raft = me->replica ? replica_raft(me->replica) : nullptr;
-    bool any = me->older_here > 0;
+    struct peer_errors *p = me->peer_errors;
+    const struct refusal *own = &p->refused_here;
+    const struct raft *raft = member_has_replica(me) ? replica_raft(me->replica) : nullptr;
+    bool any = p->older_here > 0;
     for (size_t i = 0; raft && raft_state(raft) == RAFT_LEADER && i < RAFT_MEMBERS_MAX; i++) {
-        const struct refusal *f = &me->refusals[i];
+        const struct refusal *f = &p->refusals[i];
         if (f->lasts && raft_configuration_find(raft_configuration_latest(raft), f->by)) {
             problems_add(problems, PROBLEM_FAILURE, f->cause, member_name_of(me, f->by), "%s",
                          f->what);
@@ -278,34 +314,35 @@ bool peer_errors_describe(const struct member *me, struct problems *problems)
         }
     }
     for (size_t i = 0; raft && i < RAFT_MEMBERS_MAX; i++) {
-        const struct refusal *f = &me->tls_failures[i];
+        const struct refusal *f = &p->tls_failures[i];
         if (f->lasts && clock_now_us() - f->last_us < PEER_ERRORS_TLS_US &&
             raft_configuration_find(raft_configuration_latest(raft), f->by))
             problems_add(problems, PROBLEM_FAILURE, CAUSE_MEMBER_TLS_FAILED,
                          member_name_of(me, f->by), "%s", f->what);
     }
-    for (uint32_t i = 0; raft && i < me->older_count; i++) {
-        if (raft_configuration_find(raft_configuration_latest(raft), me->older[i])) {
-            const char *name = member_name_of(me, me->older[i]);
+    for (uint32_t i = 0; raft && i < p->older_count; i++) {
+        if (raft_configuration_find(raft_configuration_latest(raft), p->older[i])) {
+            const char *name = member_name_of(me, p->older[i]);
             problems_add(problems, PROBLEM_FAILURE, CAUSE_MEMBER_ROLLED_BACK, name, "%s: %s", name,
                          older_words);
             any = true;
         }
     }
-    if (me->older_here > 0)
+    if (p->older_here > 0)
         problems_add(problems, PROBLEM_FAILURE, CAUSE_MEMBER_ROLLED_BACK, me->options.name,
                      "this node: %s", older_words);
     if (own->last_us > 0 && clock_now_us() - own->last_us < PEER_ERRORS_AGAIN_US) {
         problems_add(problems, PROBLEM_FAILURE, own->cause, nullptr, "%s", own->what);
         /* One bad message does not degrade the health status, but two clusters that claim the
          * same node do. */
-        any |= me->stranger_us > 0 && clock_now_us() - me->stranger_us < PEER_ERRORS_AGAIN_US;
+        any |= p->stranger_us > 0 && clock_now_us() - p->stranger_us < PEER_ERRORS_AGAIN_US;
     }
     return any;
 }
 
 void peer_errors_forget(struct member *me)
 {
-    memset(me->refusals, 0, sizeof(me->refusals));
-    me->older_count = 0;
+    struct peer_errors *p = me->peer_errors;
+    memset(p->refusals, 0, sizeof(p->refusals));
+    p->older_count = 0;
 }

@@ -23,7 +23,7 @@ struct peer_urls {
 /* The groups of former members are left out, so that they do not accumulate. */
 static bool is_listed(const struct member *me, const struct url_group *group)
 {
-    const struct membership *m = me->replica ? replica_membership(me->replica) : nullptr;
+    const struct membership *m = member_has_replica(me) ? replica_membership(me->replica) : nullptr;
     for (uint32_t i = 0; m && i < m->configuration.count; i++)
         if (url_groups_find(&me->peer_urls->groups, m->addresses[i].url) == group)
             return true;

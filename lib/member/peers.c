@@ -37,8 +37,9 @@ void peers_reply(void *member, uint64_t context, const struct raft_message *repl
         headers[out.header_count++] = (struct http_header){PEER_SPACE_HEADER, space};
     if (condition)
         headers[out.header_count++] = (struct http_header){PEER_CONDITION_HEADER, condition};
-    if (me->bulk_limit > 0) {
-        snprintf(bulk_limit, sizeof(bulk_limit), "%llu", (unsigned long long)me->bulk_limit);
+    if (space_figures(me).bulk_limit > 0) {
+        snprintf(bulk_limit, sizeof(bulk_limit), "%llu",
+                 (unsigned long long)space_figures(me).bulk_limit);
         headers[out.header_count++] = (struct http_header){PEER_BULK_HEADER, bulk_limit};
     }
     if (reply->type != RAFT_APPEND_REPLY) {
@@ -97,7 +98,7 @@ static void refuse(struct member *me, struct http_request *r, int code,
     }
     me->stats.peer_refused++;
     log_debug("peer refused", "code=%s what=\"%s\"", err_name(code), e.message);
-    if (heal_holds(me))
+    if (member_state(me) == MEMBER_LOG_LOST)
         reply_header(&reply, PEER_REPAIRING_HEADER, "1");
     reply_send_error(&me->site, r, &reply, &e);
 }
@@ -130,11 +131,11 @@ static void refuse_stranger(struct member *me, struct http_request *r, const str
  * the request. */
 static bool is_absent(struct member *me, struct http_request *r)
 {
-    if (heal_holds(me))
+    if (member_state(me) == MEMBER_LOG_LOST)
         refuse(me, r, ERR_NO_LEADER, 0, MEMBER_REPAIRING);
-    else if (copies_hold(me))
+    else if (member_state(me) == MEMBER_HELD)
         refuse(me, r, ERR_NO_LEADER, 0, "%s", copies_why_held(me));
-    return heal_holds(me) || copies_hold(me);
+    return member_state(me) == MEMBER_LOG_LOST || member_state(me) == MEMBER_HELD;
 }
 
 /* Returns true if the message is addressed to this node and comes from its cluster; otherwise
@@ -142,14 +143,14 @@ static bool is_absent(struct member *me, struct http_request *r)
 static bool verify(struct member *me, struct http_request *r, const struct peer_message *m)
 {
     char b[HEX64_BYTES], own[HEX64_BYTES];
-    if (me->replica && !digest_equal(m->cluster, me->cluster_id)) {
+    if (member_has_replica(me) && !digest_equal(m->cluster, me->cluster_id)) {
         calls_note(me, r, m->message.from, nullptr);
         refuse_stranger(me, r, m);
         return false;
     }
-    if (!me->replica && m->message.to != me->id)
+    if (!member_has_replica(me) && m->message.to != me->id)
         calls_note(me, r, m->message.from, nullptr);
-    if (!me->replica && me->dropin) {
+    if (!member_has_replica(me) && me->dropin) {
         refuse(me, r, ERR_NO_LEADER, 0, "this node has not entered the cluster yet");
         return false;
     }
@@ -158,7 +159,7 @@ static bool verify(struct member *me, struct http_request *r, const struct peer_
                me->options.name, hex64(m->message.to, b));
         return false;
     }
-    if (!me->replica) {
+    if (!member_has_replica(me)) {
         if (forming_adopt(me, m->cluster))
             refuse(me, r, ERR_NO_LEADER, 0, "this node is entering the cluster");
         else
@@ -304,9 +305,9 @@ void member_hello(struct member *me, struct hello *h)
     snprintf(h->name, sizeof(h->name), "%s", me->options.name);
     snprintf(h->url, sizeof(h->url), "%s", me->options.advertise);
     h->id = me->id;
-    h->has_cluster = me->has_cluster;
+    h->has_cluster = member_knows_cluster(me);
     h->cluster = me->cluster_id;
-    if (me->replica) {
+    if (member_has_replica(me)) {
         h->count = addresses_list(me, h->list);
         qsort(h->list, h->count, sizeof(h->list[0]), compare_names);
         h->waits = replica_not_yet_member(me->replica);
@@ -329,11 +330,11 @@ void reply_hello(struct member *me, struct http_request *r, const struct http_he
     tls_required_hello_header(me, &reply);
     etcd_urls_hello_header(me, &reply, &etcd_urls);
     peer_urls_hello_header(me, &reply);
-    if (me->replica)
+    if (member_has_replica(me))
         reply_header(&reply, PEER_TERMS_HEADER, heal_terms_text(me, terms));
     if (heal_replacements_text(me))
         reply_header(&reply, REPLACEMENTS_HEADER, heal_replacements_text(me));
-    if (!me->replica && me->joining.asked && me->options.heal == MEMBER_HEAL_ALL)
+    if (!member_has_replica(me) && me->joining.asked && me->options.heal == MEMBER_HEAL_ALL)
         reply_header(&reply, UNATTENDED_HEADER, "1");
     member_hello(me, &h);
     buf_init(&body, PEER_REPLY_MAX);
@@ -345,7 +346,7 @@ void reply_hello(struct member *me, struct http_request *r, const struct http_he
 static bool is_from_own_cluster(const struct member *me, const struct http_request *r)
 {
     const char *cluster = http_request_header(r, "RaftKV-Cluster", nullptr);
-    return me->replica && cluster && strcmp(cluster, me->site.cluster) == 0;
+    return member_has_replica(me) && cluster && strcmp(cluster, me->site.cluster) == 0;
 }
 
 static void serve_hello(void *member, struct http_request *r, struct slice)
@@ -378,7 +379,7 @@ static void message_arriving(void *member, uint64_t began_us)
 {
     const uint64_t now_us = clock_now_us();
     struct member *me = member;
-    if (me->replica && !member_paused(me))
+    if (member_has_replica(me) && !member_paused(me))
         replica_append_arrives(me->replica, now_us > began_us ? now_us - began_us : 0, now_us);
 }
 
@@ -411,7 +412,7 @@ static void hello_refused(void *member, struct http_request *r, struct api_error
         return;
     const char *from = http_request_header(r, "RaftKV-From", nullptr);
     raft_id id;
-    if (me->replica) {
+    if (member_has_replica(me)) {
         reply_header(reply, MEMBER_HOSTS_HEADER, tls_names_members_text(me));
         if (is_from_own_cluster(me, r) && from && hex64_parse(from, strlen(from), &id) == 0)
             e->configuration_index = removal_of(me, id);

@@ -1,4 +1,5 @@
 /* The helper thread that reads, writes and deletes the files of snapshots and backups, and the life cycle of their transfers. */
+#include "lib/base/check.h"
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
 #include "lib/member/snapshots_internal.h"
@@ -71,6 +72,11 @@ void snapshots_delete(struct snapshots *s, enum deletion what, uint64_t number)
     struct snapshot_deletion *d;
     if (!s->helper)
         return; /* the node is stopping */
+    /* The state that raft.db names goes only if healing has given it up; see lib/store/deletions.md. */
+    const bool is_current = number == s->member->kv_generation;
+    ASSERT(what != DELETE_RECEIVED || !is_current);
+    ASSERT(what != DELETE_OTHERS || is_current);
+    ASSERT(what != DELETE_DAMAGED || (is_current && heal_lacks_state(s->member)));
     d = mem_zalloc(sizeof(*d));
     d->what = what;
     d->number = number;

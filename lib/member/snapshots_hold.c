@@ -54,7 +54,7 @@ static bool follow(const struct member *me, struct snapshot_hold *h, uint64_t no
 
 static bool leads(const struct member *me)
 {
-    return me->replica && raft_state(replica_raft(me->replica)) == RAFT_LEADER;
+    return member_has_replica(me) && raft_state(replica_raft(me->replica)) == RAFT_LEADER;
 }
 
 void snapshots_hold_poll(struct snapshots *s, uint64_t now_us)

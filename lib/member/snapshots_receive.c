@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "lib/base/cause.h"
+#include "lib/base/check.h"
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
 #include "lib/base/mark.h"
@@ -132,7 +133,7 @@ static void verified(struct work *w)
     cut.membership = r->verified.membership;
     if (cut.index > 0 && cut.term > 0)
         term_history_end_at(&r->terms, cut.index, cut.term);
-    int code = !me->replica ? ERR_AGAIN
+    int code = !member_has_replica(me) ? ERR_AGAIN
                : !heal_admits_snapshot(me, &r->terms)
                    ? ERR_NOT_FOUND
                    : replica_snapshot_received(me->replica, r->generation, &cut, clock_now_us());
@@ -173,6 +174,7 @@ static void clear(struct snapshots *s)
 {
     struct member *me = s->member;
     struct http_request *request = s->receive.request;
+    heal_assert_expendable(me, s->receive.from);
     MARK(DAMAGED_STATE_DELETED);
     log_warn("damaged files deleted", "what=\"the disk has no space for two states\"");
     s->receive.stage = RECEIVE_CLEARING;
@@ -187,7 +189,7 @@ static void clear(struct snapshots *s)
  * deleted. */
 static uint64_t bytes_lacking(struct member *me, uint64_t bytes)
 {
-    data_dir_free_bytes(me->dir, &me->disk_free, nullptr);
+    space_measure_directory(me);
     const uint64_t free_bytes = kv_link_free_bytes(me->dir, me->kv_generation);
     return bytes == 0 || free_bytes >= bytes + SNAPSHOT_RESERVE
                ? 0
@@ -295,7 +297,7 @@ static bool verify_sender(struct member *me, struct http_request *r, raft_id *fr
         reply_failure(&me->site, r, ERR_FORBIDDEN, "this is not member %s", to_text);
         return false;
     }
-    if (!me->replica) {
+    if (!member_has_replica(me)) {
         forming_adopt(me, id);
         reply_failure(&me->site, r, ERR_NO_LEADER, "this node is not in the cluster yet");
         return false;
@@ -465,7 +467,7 @@ static void opened(void *argument)
                                (struct slice){});
     me->clients.state_replaced(me->clients.self, s->install.cut.index);
     heal_snapshot_installed(me, r->from, &r->terms);
-    if (me->replica) {
+    if (member_has_replica(me)) {
         replica_header_changed(me->replica, machine_start_header(me->machine));
         replica_installed(me->replica, s->install.kept_tail, clock_now_us());
     }
@@ -488,6 +490,8 @@ static void installed(struct work *w)
         member_give_up(me, &err);
         return;
     }
+    /* The new state has been verified, and raft.db names it now. */
+    ASSERT(i->generation == s->receive.generation && i->generation > me->kv_generation);
     me->kv_generation = i->generation;
     release_state(s);
     snapshots_delete(s, DELETE_OTHERS, me->kv_generation);

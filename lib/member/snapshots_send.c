@@ -74,11 +74,12 @@ static void send_end(struct snapshot_send *send, bool ok, const char *why)
     send->stage = SEND_FREE;
     send->not_before = ok ? 0 : clock_now_us() + ((uint64_t)SNAPSHOT_AGAIN_US << send->failed);
     snapshots_source_used(s);
-    if (me->replica && !leads_still(send)) /* retain the log until the next leader says otherwise */
+    if (member_has_replica(me) &&
+        !leads_still(send)) /* retain the log until the next leader says otherwise */
         replica_retain_log(me->replica, replica_log_retained(me->replica));
     if (ok)
         snapshots_hold(s, peer, s->info.index);
-    if (me->replica)
+    if (member_has_replica(me))
         replica_snapshot_sent(me->replica, peer, ok, s->info.index, clock_now_us());
 }
 
@@ -395,7 +396,7 @@ static void too_early(struct work *w)
     struct snapshot_send *send = (struct snapshot_send *)w;
     struct member *me = send->snapshots->member;
     send->stage = SEND_FREE;
-    if (me->replica)
+    if (member_has_replica(me))
         replica_snapshot_sent(me->replica, send->peer, false, 0, clock_now_us());
 }
 

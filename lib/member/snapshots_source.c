@@ -54,12 +54,13 @@ static uint64_t must_stay_free(const struct snapshots *s)
 
 bool snapshots_space(const struct snapshots *s, uint64_t bytes)
 {
-    return s->member->disk_free >= bytes + must_stay_free(s);
+    return space_figures(s->member).disk_free >= bytes + must_stay_free(s);
 }
 
 uint64_t snapshots_space_to_free(const struct snapshots *s)
 {
-    uint64_t needed = snapshots_expected(s) + must_stay_free(s), free_bytes = s->member->disk_free;
+    uint64_t needed = snapshots_expected(s) + must_stay_free(s),
+             free_bytes = space_figures(s->member).disk_free;
     return (needed > free_bytes ? needed - free_bytes : 0) + SNAPSHOT_SPARE_BYTES;
 }
 
@@ -67,7 +68,7 @@ bool snapshots_hold_hinders_writes(const struct snapshots *s)
 {
     struct machine_stats stats;
     machine_stats(s->member->machine, &stats);
-    uint64_t share = s->member->deletes_soon / SOURCE_WAL_SHARE;
+    uint64_t share = space_figures(s->member).deletes_soon / SOURCE_WAL_SHARE;
     return stats.wal_bytes > (share < SOURCE_WAL_BYTES ? share : SOURCE_WAL_BYTES) &&
            (!snapshots_space(s, SNAPSHOT_SPARE_BYTES) ||
             replica_space(s->member->replica) != PEER_SPACE);
@@ -147,7 +148,7 @@ void snapshots_run_take(struct snapshots *s)
 
 static bool state_is_in_use(const struct member *me)
 {
-    return me->replica && !me->failed && !replica_installing(me->replica);
+    return member_has_replica(me) && !me->failed && !replica_installing(me->replica);
 }
 
 bool snapshots_source_is_missing(const struct snapshots *s, const struct err *err)
@@ -252,7 +253,7 @@ static void poll_hold(struct snapshots *s)
 void snapshots_flushed(struct member *me)
 {
     struct snapshots *s = me->snapshots;
-    if (!me->replica)
+    if (!member_has_replica(me))
         return;
     poll_hold(s);
     exports_flushed(s);

@@ -12,6 +12,7 @@
 #include "lib/base/clock.h"
 #include "lib/base/log.h"
 #include "lib/base/mark.h"
+#include "lib/base/mem.h"
 #include "lib/base/tuning.h"
 #include "lib/member/archives.h"
 #include "lib/member/snapshots_internal.h"
@@ -57,6 +58,44 @@ enum {
     SPACE_CUTS_QUIET_US = 600000000,
 };
 
+struct space {
+    /* Free bytes for the data directory, and the lesser of that and the free bytes for raft.db,
+     * which may be a link to another disk. */
+    uint64_t disk_free, least_free;
+    uint64_t bulk_limit;                                        /* see replica_bulk_limit */
+    uint64_t ballast_bytes, flusher_cpu_us, flusher_sampled_us; /* at the last space_poll() */
+    uint64_t polled;        /* replica_written() at the last space_poll() */
+    uint64_t added;         /* about how much the entries applied since then add to kv.db */
+    raft_index flush_asked; /* one past the index of the last flush that was requested */
+    bool memtables_grown;   /* they are larger than in a small store */
+    uint64_t log_excess;    /* what the next compaction may free */
+    uint64_t writes_soon, deletes_soon; /* the space after that compaction and the next flush */
+    /* Writes wait for space until this time. It is 0 if none has been refused since the last one fitted. */
+    uint64_t due_us;
+    uint64_t seen_us;       /* when there last was space for writes */
+    uint64_t busy_until_us; /* until then, much has been written lately */
+    uint64_t cuts_told, cuts_quiet_us;
+    bool full_told, small_told;
+};
+
+struct space *space_new(void)
+{
+    struct space *s = mem_zalloc(sizeof(*s));
+    s->disk_free = UINT64_MAX;
+    return s;
+}
+
+struct space_figures space_figures(const struct member *me)
+{
+    const struct space *s = me->space;
+    return (struct space_figures){s->disk_free, s->least_free, s->deletes_soon, s->bulk_limit};
+}
+
+void space_measure_directory(struct member *me)
+{
+    data_dir_free_bytes(me->dir, &me->space->disk_free, nullptr);
+}
+
 static uint64_t min_u64(uint64_t a, uint64_t b)
 {
     return a < b ? a : b;
@@ -90,20 +129,21 @@ static void report_bulk(struct member *me, const struct machine_stats *m, uint64
 {
     bool ample =
         space + bulk_needs(me, m) > (SPACE_BULK_STATES + SPACE_BULK_WAL_STATES) * state_bytes(m);
-    me->bulk_limit = ample ? 0 : space / 2 / SPACE_BULK_FACTOR + 1;
-    replica_bulk_limit(me->replica, raft_self(replica_raft(me->replica)), me->bulk_limit);
+    me->space->bulk_limit = ample ? 0 : space / 2 / SPACE_BULK_FACTOR + 1;
+    replica_bulk_limit(me->replica, raft_self(replica_raft(me->replica)), me->space->bulk_limit);
 }
 
 static void report_flush(struct member *me, const struct machine_stats *m, uint64_t now_us)
 {
-    const struct flush_sample sample = {.elapsed_us = now_us - me->flusher_sampled_us,
-                                        .cpu_us = above(m->flusher_cpu_us, me->flusher_cpu_us),
+    struct space *s = me->space;
+    const struct flush_sample sample = {.elapsed_us = now_us - s->flusher_sampled_us,
+                                        .cpu_us = above(m->flusher_cpu_us, s->flusher_cpu_us),
                                         .bulk = m->bulk_size > 0,
                                         .throttled = m->flush_throttled};
-    if (me->flusher_cpu_us > 0 && flush_is_busy(&sample))
+    if (s->flusher_cpu_us > 0 && flush_is_busy(&sample))
         replica_flush_busy(me->replica, now_us);
-    me->flusher_cpu_us = m->flusher_cpu_us;
-    me->flusher_sampled_us = now_us;
+    s->flusher_cpu_us = m->flusher_cpu_us;
+    s->flusher_sampled_us = now_us;
     replica_flush_pending(me->replica, m->frozen > 0, now_us);
 }
 
@@ -137,8 +177,8 @@ static uint64_t split_bytes(const struct machine_stats *m, uint64_t rows)
 static void ask_flush(struct member *me)
 {
     raft_index commit = raft_commit_index(replica_raft(me->replica));
-    if (me->flush_asked <= replica_applied_index(me->replica)) {
-        me->flush_asked = commit + 1;
+    if (me->space->flush_asked <= replica_applied_index(me->replica)) {
+        me->space->flush_asked = commit + 1;
         machine_end_at(me->machine, commit);
     }
 }
@@ -174,15 +214,16 @@ static uint64_t wanted_segment_bytes(const struct member *me, uint64_t now_us)
 static void bound_log(struct member *me, const struct log_store_stats *log, uint64_t reserve,
                       raft_index shed, uint64_t now_us)
 {
+    struct space *s = me->space;
     uint64_t least =
-        min_u64(max_u64(me->least_free / SPACE_SMALL_SHARE, SPACE_LOG_MIN), SPACE_LOG_SMALL);
+        min_u64(max_u64(s->least_free / SPACE_SMALL_SHARE, SPACE_LOG_MIN), SPACE_LOG_SMALL);
     uint64_t share =
-        max_u64(above(me->least_free + log->file_bytes, reserve) / SPACE_LOG_SHARE, least);
+        max_u64(above(s->least_free + log->file_bytes, reserve) / SPACE_LOG_SHARE, least);
     uint64_t keep = min_u64(MEMBER_TRAILING_BYTES, share);
-    uint64_t segment = max_u64(above(me->least_free, reserve) / SPACE_LOG_SHARE, least);
+    uint64_t segment = max_u64(above(s->least_free, reserve) / SPACE_LOG_SHARE, least);
     segment = min_u64(segment, wanted_segment_bytes(me, now_us));
     bool pinned = above(log->file_bytes, share) > 2 * segment;
-    me->log_excess = above(log->file_bytes, keep);
+    s->log_excess = above(log->file_bytes, keep);
     disk_segment_bytes(me->disk, (uint32_t)segment);
     if (shed == 0 && pinned)
         shed = stored_by_all(me, log->oldest_end);
@@ -190,7 +231,7 @@ static void bound_log(struct member *me, const struct log_store_stats *log, uint
     replica_set_trailing_bytes(me->replica, keep, now_us);
     /* ask_flush ends the memtable early. With large memtables, the log of a full write buffer must stay below this limit. */
     const uint64_t ahead_max =
-        me->memtables_grown ? max_u64(keep / 2, 2 * me->options.write_buffer_bytes) : keep / 2;
+        s->memtables_grown ? max_u64(keep / 2, 2 * me->options.write_buffer_bytes) : keep / 2;
     if (replica_log_ahead(me->replica) > ahead_max || (pinned && share == least))
         ask_flush(me);
 }
@@ -208,38 +249,40 @@ static uint64_t hold_space(uint64_t space, const struct machine_stats *m,
 
 static void say_changes(struct member *me, enum peer_space before)
 {
+    struct space *s = me->space;
     enum peer_space now = replica_space(me->replica);
-    if (before == PEER_SPACE && now != PEER_SPACE && !me->space_told) {
+    if (before == PEER_SPACE && now != PEER_SPACE && !s->full_told) {
         log_warn("disk nearly full",
                  "free=%llu what=\"writes are refused until disk space is freed\"",
-                 (unsigned long long)me->least_free);
-        me->space_told = true;
-    } else if (me->space_told && now == PEER_SPACE &&
-               me->least_free > 2 * (uint64_t)MEMBER_DISK_RESERVE) {
-        log_info("disk has room again", "free=%llu", (unsigned long long)me->least_free);
-        me->space_told = false;
+                 (unsigned long long)s->least_free);
+        s->full_told = true;
+    } else if (s->full_told && now == PEER_SPACE &&
+               s->least_free > 2 * (uint64_t)MEMBER_DISK_RESERVE) {
+        log_info("disk has room again", "free=%llu", (unsigned long long)s->least_free);
+        s->full_told = false;
     }
 }
 
 static void say_cuts(struct member *me, uint64_t now_us)
 {
+    struct space *s = me->space;
     struct replica_stats stats;
     replica_stats(me->replica, &stats);
-    if (stats.history_cuts == me->cuts_told || now_us < me->cuts_quiet_us)
+    if (stats.history_cuts == s->cuts_told || now_us < s->cuts_quiet_us)
         return;
-    me->cuts_told = stats.history_cuts;
-    me->cuts_quiet_us = now_us + SPACE_CUTS_QUIET_US;
+    s->cuts_told = stats.history_cuts;
+    s->cuts_quiet_us = now_us + SPACE_CUTS_QUIET_US;
     log_warn("history shortened",
              "free=%llu what=\"a member lacks the disk space to keep the whole history; "
              "watches and reads of earlier versions may fail as compacted\"",
-             (unsigned long long)me->least_free);
+             (unsigned long long)s->least_free);
 }
 
 static void say_small(struct member *me)
 {
     uint64_t whole = data_dir_disk_bytes(me->dir);
-    if (!me->space_small && whole <= MEMBER_DISK_RESERVE) {
-        me->space_small = true;
+    if (!me->space->small_told && whole <= MEMBER_DISK_RESERVE) {
+        me->space->small_told = true;
         log_warn("disk too small",
                  "bytes=%llu what=\"writes are refused unless %u MiB stay free; move %s to a "
                  "larger file system\"",
@@ -276,13 +319,13 @@ void space_memtables(struct member *me)
         facts.disk_rows = max_u64(space / (SPACE_FLUSH_SHARE * SPACE_PAGE), SPACE_FLUSH_ROWS_MIN);
     }
     const struct memtable_size size = memtable_size_for(&facts);
-    me->memtables_grown = size.rows > facts.usual_rows;
-    if (me->memtables_grown)
+    me->space->memtables_grown = size.rows > facts.usual_rows;
+    if (me->space->memtables_grown)
         MARK(MEMTABLE_GROWN);
     machine_rows(me->machine, size.rows);
     me->options.write_buffer_bytes =
         max_u64(me->options.write_buffer_bytes, size.write_buffer_bytes);
-    if (me->replica)
+    if (member_has_replica(me))
         replica_grow_write_buffer(me->replica, me->options.write_buffer_bytes, clock_now_us());
 }
 
@@ -305,69 +348,70 @@ static uint64_t reserve_of(const struct member *me, const struct machine_stats *
 {
     uint64_t reused = SPACE_KV_WEIGHT * above(m->kv_free_bytes, SPACE_KV_SLACK);
     return max_u64(above(MEMBER_DISK_RESERVE, reused),
-                   max_u64(above(SPACE_RESERVE_MIN, me->ballast.bytes), SPACE_FLOOR));
+                   max_u64(above(SPACE_RESERVE_MIN, me->space->ballast_bytes), SPACE_FLOOR));
 }
 
 /* Returns whether accepted entries, which need `bytes`, depend on the ballast's space. */
 static bool wants_ballast(const struct member *me, uint64_t bytes)
 {
-    return me->ballast.bytes > 0 && bytes > above(me->least_free, SPACE_FLOOR);
+    return me->space->ballast_bytes > 0 && bytes > above(me->space->least_free, SPACE_FLOOR);
 }
 
 void space_poll(struct member *me, uint64_t now_us)
 {
+    struct space *s = me->space;
     struct machine_stats m;
     struct disk_stats d;
-    if (free_for_state(me, &me->disk_free) != 0)
+    if (free_for_state(me, &s->disk_free) != 0)
         return;
     uint64_t log_free = data_dir_log_free_bytes(me->dir);
-    me->least_free = min_u64(me->disk_free, log_free);
-    if (!me->replica)
+    s->least_free = min_u64(s->disk_free, log_free);
+    if (!member_has_replica(me))
         return;
     /* It is read after the free space, so that a deletion in between is not counted twice. */
-    me->ballast.bytes = ballast_to_come(&me->ballast) > 0 ? 0 : data_dir_ballast_bytes(me->dir);
+    s->ballast_bytes = ballast_to_come(me->ballast) > 0 ? 0 : data_dir_ballast_bytes(me->dir);
     space_memtables(me);
     machine_stats(me->machine, &m);
     disk_stats(me->disk, &d);
     enum peer_space before = replica_space(me->replica);
-    me->space_polled = replica_written(me->replica);
-    me->space_added = 0;
+    s->polled = replica_written(me->replica);
+    s->added = 0;
     replica_state_bytes(me->replica, state_bytes(&m));
     bool fails = d.full || m.flush_failing;
     uint64_t needed = flush_needs(&m) + bulk_needs(me, &m);
-    uint64_t reserve = reserve_of(me, &m), ballast = me->ballast.bytes;
+    uint64_t reserve = reserve_of(me, &m), ballast = s->ballast_bytes;
     bool wanted = d.full || wants_ballast(me, needed + replica_reserved_space(me->replica));
-    ballast_keep(me, above(me->least_free, reserve + needed), wanted, fails);
-    reserve += ballast_to_come(&me->ballast);
-    uint64_t left = min_u64(above(me->disk_free + ballast, needed), log_free + ballast);
+    ballast_keep(me, above(s->least_free, reserve + needed), wanted, fails);
+    reserve += ballast_to_come(me->ballast);
+    uint64_t left = min_u64(above(s->disk_free + ballast, needed), log_free + ballast);
     /* Splits add their pages to the WAL and to kv.db. They may use half of the reserve. */
     uint64_t splits = above(2 * split_bytes(&m, m.memtable_rows), reserve / 2);
-    uint64_t space = me->space_gone ? 0 : above(left, ballast + reserve + splits);
+    uint64_t space =
+        ballast_space_is_gone(me->ballast) ? 0 : above(left, ballast + reserve + splits);
     /* A failing write overrides the file system's figure. A flush that is due only makes deletes wait. */
-    me->deletes_soon = fails ? 0 : above(me->least_free + ballast + me->log_excess, SPACE_FLOOR);
-    uint64_t deletes = me->deletes_soon == 0 ? 0 : max_u64(above(left, SPACE_FLOOR), 1);
+    s->deletes_soon = fails ? 0 : above(s->least_free + ballast + s->log_excess, SPACE_FLOOR);
+    uint64_t deletes = s->deletes_soon == 0 ? 0 : max_u64(above(left, SPACE_FLOOR), 1);
     replica_set_margins(
         me->replica,
         (struct replica_margins){.puts = ballast + max_u64(reserve / 8 * 5, SPACE_LOGIN_MARGIN),
                                  .awaited_puts = SPACE_LOGIN_MARGIN,
                                  .logins = SPACE_LOGIN_MARGIN});
     /* A copy of kv.db counts as free space, and is deleted before less than this is really left. */
-    machine_room(me->machine, (int64_t)me->disk_free - (int64_t)(needed + MEMBER_DISK_RESERVE / 2));
+    machine_room(me->machine, (int64_t)s->disk_free - (int64_t)(needed + MEMBER_DISK_RESERVE / 2));
     report_bulk(me, &m, space);
     report_flush(me, &m, now_us);
     if (space > 0)
-        me->space_seen_us = now_us;
+        s->seen_us = now_us;
     /* A transfer would refuse the writes that wait, and the next leader would be as short of space. */
-    bool frees =
-        me->least_free + me->log_excess > reserve && now_us < me->space_seen_us + SPACE_LEAD_US;
+    bool frees = s->least_free + s->log_excess > reserve && now_us < s->seen_us + SPACE_LEAD_US;
     replica_expect_space(me->replica, frees && !fails);
     replica_disk_space(me->replica, space, deletes, now_us);
     disk_scarce(me->disk, space < SPACE_SCARCE);
     /* The log retained for a snapshot's receiver may take half of the space that was free. */
-    replica_log_space(me->replica, above(me->least_free, MEMBER_DISK_RESERVE));
+    replica_log_space(me->replica, above(s->least_free, MEMBER_DISK_RESERVE));
     archives_set_space(me->archives, hold_space(space, &m, &d.log));
     bound_log(me, &d.log, reserve, max_u64(defragment_shed(me, &m), heal_log_shed(me)), now_us);
-    me->space_soon = above(me->least_free + me->log_excess, reserve);
+    s->writes_soon = above(s->least_free + s->log_excess, reserve);
     bool tight = space < SPACE_TIGHT && needed > space;
     if ((tight || replica_space(me->replica) != PEER_SPACE) && m.write_buffer_rows > 0)
         ask_flush(me); /* the flush releases the space that is reserved for it */
@@ -379,19 +423,20 @@ void space_poll(struct member *me, uint64_t now_us)
 /* What other members can free is not known, but they free little unless much has been written lately. */
 static bool others_may_free(const struct member *me, uint64_t now_us)
 {
-    return replica_others_have_space(me->replica, false) || now_us < me->space_busy_until_us;
+    return replica_others_have_space(me->replica, false) || now_us < me->space->busy_until_us;
 }
 
 bool member_awaits_space(struct member *me, uint64_t bytes, bool deletes, uint64_t since_us,
                          uint64_t now_us)
 {
+    struct space *s = me->space;
     if (deletes)
-        return now_us < since_us + SPACE_WAIT_US && me->deletes_soon / REPLICA_COPIES > bytes &&
+        return now_us < since_us + SPACE_WAIT_US && s->deletes_soon / REPLICA_COPIES > bytes &&
                replica_others_have_space(me->replica, true);
-    if (me->space_due_us == 0)
-        me->space_due_us = now_us + SPACE_WAIT_US;
-    if (now_us >= min_u64(me->space_due_us, since_us + SPACE_WAIT_US) ||
-        me->space_soon / REPLICA_COPIES <= bytes || !others_may_free(me, now_us))
+    if (s->due_us == 0)
+        s->due_us = now_us + SPACE_WAIT_US;
+    if (now_us >= min_u64(s->due_us, since_us + SPACE_WAIT_US) ||
+        s->writes_soon / REPLICA_COPIES <= bytes || !others_may_free(me, now_us))
         return false;
     ask_flush(me);
     return true;
@@ -405,27 +450,28 @@ void member_measure_space(struct member *me)
 
 void member_found_space(struct member *me)
 {
-    me->space_due_us = 0;
+    me->space->due_us = 0;
 }
 
 void space_turn(struct member *me, uint64_t now_us)
 {
     defragment_turn(me, now_us);
-    if (replica_written(me->replica) - me->space_polled >= SPACE_POLL_BYTES) {
-        me->space_busy_until_us = now_us + 2 * (uint64_t)SPACE_WAIT_US;
+    if (replica_written(me->replica) - me->space->polled >= SPACE_POLL_BYTES) {
+        me->space->busy_until_us = now_us + 2 * (uint64_t)SPACE_WAIT_US;
         space_poll(me, now_us);
     }
-    if (!me->ballast.busy && wants_ballast(me, replica_reserved_space(me->replica)))
+    if (!ballast_is_busy(me->ballast) && wants_ballast(me, replica_reserved_space(me->replica)))
         space_poll(me, now_us);
 }
 
 void space_applied(struct member *me, const struct machine_apply *a, uint64_t now_us)
 {
-    me->space_added += a->added_rows * SPACE_FORMER_BYTES + a->added_overflow_bytes;
+    struct space *s = me->space;
+    s->added += a->added_rows * SPACE_FORMER_BYTES + a->added_overflow_bytes;
     /* On a nearly full disk, the pages that small entries change in the log and in kv.db matter too. */
-    bool is_tight = me->least_free < 2 * (uint64_t)SPACE_RESERVE_MIN;
-    me->space_added += is_tight ? 2 * (a->added_rows + 1) * SPACE_PAGE : 0;
-    if (me->space_added >= min_u64(SPACE_POLL_ADDED, me->least_free / SPACE_SMALL_SHARE))
+    bool is_tight = s->least_free < 2 * (uint64_t)SPACE_RESERVE_MIN;
+    s->added += is_tight ? 2 * (a->added_rows + 1) * SPACE_PAGE : 0;
+    if (s->added >= min_u64(SPACE_POLL_ADDED, s->least_free / SPACE_SMALL_SHARE))
         space_poll(me, now_us);
 }
 

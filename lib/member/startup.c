@@ -3,6 +3,7 @@
 #include <unistd.h>
 
 #include "lib/base/budget.h"
+#include "lib/base/check.h"
 #include "lib/base/clock.h"
 #include "lib/base/durable_file.h"
 #include "lib/base/log.h"
@@ -52,7 +53,7 @@ enum {
 static void state_was_flushed(void *self, raft_index index, struct digest digest)
 {
     struct member *me = self;
-    if (me->replica && index % state_options_default.index_stride == 0)
+    if (member_has_replica(me) && index % state_options_default.index_stride == 0)
         replica_flushed(me->replica, index, digest, clock_now_us());
     snapshots_flushed(me);
     backup_flushed(me, index);
@@ -61,14 +62,14 @@ static void state_was_flushed(void *self, raft_index index, struct digest digest
 static void write_buffer_shrank(void *self, uint64_t write_buffer_bytes)
 {
     struct member *me = self;
-    if (me->replica)
+    if (member_has_replica(me))
         replica_write_buffer_size(me->replica, write_buffer_bytes, clock_now_us());
 }
 
 static void log_may_be_cut(void *self, raft_index index)
 {
     struct member *me = self;
-    if (me->replica)
+    if (member_has_replica(me))
         replica_checkpointed(me->replica, index, clock_now_us());
 }
 
@@ -144,18 +145,15 @@ static int start_replica(struct member *me, const struct replica_start *start, s
     int code = replica_new(&options, &io, start, &me->replica, err);
     if (code != 0)
         return code;
+    member_enter(me, heal_lacks_state(me) ? MEMBER_STATELESS : MEMBER_RUNNING);
     forget_founders(me);
     joining_start(me, start);
     addresses_start(me);
     availability_start(me);
     /* The stop signal arrived while the cluster was being written. */
-    if (me->phase == MEMBER_STOPPING)
+    if (member_stopping(me))
         replica_shutdown(me->replica);
-    else
-        me->phase = MEMBER_SERVING;
-    me->has_cluster = true;
-    me->cluster_id = start->cluster_id;
-    hex128(me->cluster_id, me->site.cluster);
+    member_name_cluster(me, start->cluster_id);
     peer_transport_identity(me->transport, me->cluster_id, me->id);
     archives_start(me->archives);
     timings_start(me->timings);
@@ -302,8 +300,16 @@ static bool may_repair_log(struct member *me, const struct err *err)
            (error_is_damage(err) || damaged_log_header(me->dir, err));
 }
 
+/* The store proves the rest from the files themselves. */
+static void assert_log_is_repairable(const struct member *me)
+{
+    ASSERT(member_state(me) == MEMBER_STARTING && !me->log_store && !me->machine);
+    ASSERT(me->options.heal != MEMBER_HEAL_OFF && !heal_has_conflict(me));
+}
+
 static int correct_log(struct member *me, struct err *outcome)
 {
+    assert_log_is_repairable(me);
     int code = log_correct_wals(me->dir, outcome);
     if (code == 0)
         err_set(outcome, 0, "a WAL with one flipped bit has been rewritten");
@@ -313,6 +319,7 @@ static int correct_log(struct member *me, struct err *outcome)
 static int drop_damage(struct member *me, struct err *outcome)
 {
     raft_index base = 0;
+    assert_log_is_repairable(me);
     int code =
         log_drop_damage(me->dir, me->dropin ? DROPIN_LOG_NAME : me->options.name, &base, outcome);
     if (code == 0)
@@ -425,7 +432,7 @@ static int take_log_error(struct member *me, struct err *err)
     return heal_take_log_error(me, err);
 }
 
-/* If this succeeds without a state machine, the run only gives up its log (heal_holds). */
+/* If this succeeds without a state machine, the run only gives up its log (MEMBER_LOG_LOST). */
 static int open_stores(struct member *me, struct log_store_state *s, struct err *err)
 {
     bool log_is_older = false;
@@ -483,20 +490,20 @@ int member_open(struct member *me, struct err *err)
     int code = done_queue_new(me->loop, &me->done, err);
     code = code ? code : open_stores(me, &me->stored, err);
     code = code ? code : start_transport(me, err);
-    return code || heal_holds(me) ? code : start_threads(me, &me->stored, err);
+    return code || member_state(me) == MEMBER_LOG_LOST ? code : start_threads(me, &me->stored, err);
 }
 
 int member_start(struct member *me, struct err *err)
 {
     peer_urls_start(me);
     tls_names_update(me, nullptr);
-    if (heal_holds(me)) {
+    if (member_state(me) == MEMBER_LOG_LOST) {
         heal_start(me);
         return 0;
     }
     if (me->stored.has_cluster)
         copies_start(me);
-    return copies_hold(me) ? 0 : member_resume(me, err);
+    return member_state(me) == MEMBER_HELD ? 0 : member_resume(me, err);
 }
 
 int member_resume(struct member *me, struct err *err)
@@ -506,7 +513,7 @@ int member_resume(struct member *me, struct err *err)
     int code = me->stored.has_cluster ? start_member(me, &me->stored, err)
                : me->dropin           ? dropin_start(me, err)
                                       : forming_start(me, err);
-    if (code == 0 && me->replica && me->options.tls && !me->options.tls_members &&
+    if (code == 0 && member_has_replica(me) && me->options.tls && !me->options.tls_members &&
         replica_membership(me->replica)->configuration.count > 1) {
         code = err_set(err, ERR_USAGE,
                        "--tls-ca is required, because this node's cluster has other members");

@@ -116,7 +116,7 @@ void member_status(const struct member *me, struct api_status *s)
     uint32_t view_count;
     uint64_t now_us = clock_now_us();
     memset(s, 0, sizeof(*s));
-    if (!me->replica)
+    if (!member_has_replica(me))
         return;
     const struct raft *raft = replica_raft(me->replica);
     const struct membership *m = replica_membership(me->replica);
@@ -126,7 +126,7 @@ void member_status(const struct member *me, struct api_status *s)
     snprintf(s->leader, sizeof(s->leader), "%s", member_name_of(me, raft_leader(raft)));
     s->term = raft_term_current(raft);
     s->commit = raft_commit_index(raft);
-    s->applied = heal_lacks_state(me) ? 0 : replica_applied_index(me->replica);
+    s->applied = member_state(me) == MEMBER_STATELESS ? 0 : replica_applied_index(me->replica);
     s->format = state_format(replica_header(me->replica));
     snprintf(s->preferred_zone, sizeof(s->preferred_zone), "%s",
              replica_preferred_zone(me->replica));
@@ -163,7 +163,7 @@ void member_report_status(struct member *me, struct api_call *call)
 void member_report_leader(struct member *me, struct api_call *call)
 {
     const struct member_address *address = member_leader(me);
-    if (me->replica && replica_removed(me->replica)) {
+    if (member_has_replica(me) && replica_removed(me->replica)) {
         api_refuse(call, ERR_REMOVED, "this node was removed from the cluster");
     } else if (!address) {
         api_refuse(call, ERR_NO_LEADER, "no leader is known");
@@ -197,9 +197,8 @@ static void describe_members(const struct member *me, struct api_node *out)
     uint32_t voters = 0, with_space = 0;
     for (uint32_t i = 0; i < c->count; i++) {
         raft_id id = c->members[i].id;
-        enum peer_trouble what = out->leader_id != 0
-                                     ? peer_trouble_of(&me->availability.health.troubles, id)
-                                     : PEER_WELL;
+        enum peer_trouble what =
+            out->leader_id != 0 ? peer_trouble_of(&availability_view(me)->troubles, id) : PEER_WELL;
         struct api_alarm alarm = {id, what == PEER_FULL, what == PEER_DIFFERS};
         if (id == me->id) {
             alarm.full = replica_space(me->replica) != PEER_SPACE;
@@ -241,14 +240,14 @@ void member_describe(struct member *me, raft_index digest_at, struct api_node *d
     snprintf(out.name, sizeof(out.name), "%s", me->options.name);
     out.election_timeout_ms = me->options.election_timeout_ms;
     out.uptime_ms = (clock_now_us() - me->started_us) / 1000;
-    if (me->replica) {
+    if (member_has_replica(me)) {
         const struct raft *raft = replica_raft(me->replica);
         out.state = replica_removed(me->replica) ? "removed" : raft_state_name(raft_state(raft));
         snprintf(out.leader, sizeof(out.leader), "%s", member_name_of(me, raft_leader(raft)));
         out.term = raft_term_current(raft);
         out.last = raft_last_index(raft);
         out.commit = raft_commit_index(raft);
-        out.applied = heal_lacks_state(me) ? 0 : replica_applied_index(me->replica);
+        out.applied = member_state(me) == MEMBER_STATELESS ? 0 : replica_applied_index(me->replica);
         out.snapshot = raft_snapshot_index(raft);
         out.first = raft_first_index(raft);
         out.log_entries = out.last + 1 - out.first;
@@ -261,12 +260,12 @@ void member_describe(struct member *me, raft_index digest_at, struct api_node *d
     out.digest_index = machine.flushed;
     out.digest = machine.digest.rows;
     out.sessions_digest = machine.digest.sessions;
-    if (digest_at > 0 && me->replica)
+    if (digest_at > 0 && member_has_replica(me))
         digest_wanted(me, digest_at, &out);
     out.log_bytes = disk.log.file_bytes;
     out.kv_bytes = machine.kv_bytes;
     out.wal_bytes = disk.log.wal_bytes + machine.wal_bytes;
-    out.disk_free = me->disk_free == UINT64_MAX ? 0 : me->disk_free;
+    out.disk_free = space_figures(me).disk_free == UINT64_MAX ? 0 : space_figures(me).disk_free;
     out.keys = machine.keys;
     describe_db(me, &machine, &out);
     *described = out;
@@ -275,12 +274,12 @@ void member_describe(struct member *me, raft_index digest_at, struct api_node *d
 const struct member_stats *member_stats(struct member *me)
 {
     const struct raft_configuration *c =
-        me->replica ? raft_configuration_latest(replica_raft(me->replica)) : nullptr;
+        member_has_replica(me) ? raft_configuration_latest(replica_raft(me->replica)) : nullptr;
     struct member_stats *s = &me->stats;
     s->peer_bytes_sent = peer_transport_bytes_sent(me->transport);
     s->snapshot_bytes = snapshots_bytes(me);
     s->faults_active = faults_count(me->faults);
-    s->disk_free = me->least_free;
+    s->disk_free = space_figures(me).least_free;
     heal_stats(me, s);
     s->identity_conflicts = copies_describe(me, nullptr) + listed_nodes_describe(me, nullptr) +
                             (copies_table(me)->own.code != 0);
@@ -289,7 +288,7 @@ const struct member_stats *member_stats(struct member *me)
         if (c->members[i].flags & RAFT_VOTER) {
             s->voters++;
             if (member_leader(me) && availability_counts(me, c->members[i].id) &&
-                !health_trails(&me->availability.health, c->members[i].id))
+                !health_trails(availability_view(me), c->members[i].id))
                 s->voters_up++;
         }
     }

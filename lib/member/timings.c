@@ -69,8 +69,7 @@ struct timings {
 
 static bool is_active(const struct member *me)
 {
-    return me->replica && me->phase != MEMBER_STOPPING && !replica_removed(me->replica) &&
-           !member_paused(me);
+    return member_is_active(me) && !replica_removed(me->replica) && !member_paused(me);
 }
 
 static const struct raft *raft_of(const struct timings *t)
@@ -193,7 +192,7 @@ uint64_t member_least_memory(const struct member *me, const char **name)
 {
     uint64_t least = budget_limit();
     *name = nullptr;
-    if (!me->replica)
+    if (!member_has_replica(me))
         return least;
     EACH_PEER(p, me->timings)
         if (p->id != 0 && p->memory_limit > 0 && p->memory_limit < least) {

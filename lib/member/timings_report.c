@@ -44,7 +44,7 @@ static const char *shown_time(uint64_t time_us, char out[TIME_BYTES])
 
 bool member_has_caught_up(const struct member *me)
 {
-    return me->replica && replica_lag_us(me->replica, clock_now_us()) != TIMING_NEVER;
+    return member_has_replica(me) && replica_lag_us(me->replica, clock_now_us()) != TIMING_NEVER;
 }
 
 /* ---- what is slow ---- */
@@ -85,7 +85,7 @@ static bool slows_its_links(const struct member *me, raft_id id)
 
 static enum peer_trouble trouble_of(const struct member *me, raft_id id)
 {
-    return peer_trouble_of(&me->availability.health.troubles, id);
+    return peer_trouble_of(&availability_view(me)->troubles, id);
 }
 
 /* Returns what explains that a slow member still leads, or "". */
@@ -120,7 +120,7 @@ static bool describe_lag(const struct member *me, raft_id id, struct problems *p
     const struct timing_row *row = timing_row_of(replica_timings(me->replica), id);
     const char *name = member_name_of(me, id);
     char lag[TIME_BYTES];
-    if (!health_trails(&me->availability.health, id))
+    if (!health_trails(availability_view(me), id))
         return false;
     if (row && row->lag_us != TIMING_NEVER)
         problems_add(problems, PROBLEM_FAILURE, CAUSE_MEMBER_LAGS, name,
@@ -245,7 +245,7 @@ static struct api_member_timings member_for_api(const struct member *me,
 void member_timings(const struct member *me, struct api_timing_table *out)
 {
     out->member_count = out->link_count = 0;
-    if (!me->replica)
+    if (!member_has_replica(me))
         return;
     const struct raft_configuration *c = members(me);
     for (uint32_t i = 0; i < c->count; i++) {

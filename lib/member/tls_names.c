@@ -33,8 +33,11 @@ struct tls_names {
     struct host_list committed; /* the members of the configuration at `committed_index` */
     struct host_list reported, visited, removed;
     raft_index committed_index;
-    bool recalled;       /* the file has been read */
-    bool has_had_leader; /* see is_settled */
+    bool recalled;                        /* the file has been read */
+    bool has_had_leader;                  /* see is_settled */
+    char partner_urls[MIRROR_URLS_BYTES]; /* see member_partner */
+    char *shard_urls; /* see member_shards; separated by commas, and may be NULL */
+    bool names_due;   /* a member was found at another address */
     struct members_file *file;
     char removed_text[HOST_LIST_BYTES], members_text[HOST_LIST_BYTES];
 };
@@ -87,8 +90,8 @@ static void add_urls(struct rules *r, const char *urls)
 
 static void add_other_clusters(struct rules *r, const struct member *me)
 {
-    add_urls(r, me->partner_urls);
-    add_urls(r, me->shard_urls ? me->shard_urls : "");
+    add_urls(r, me->names->partner_urls);
+    add_urls(r, me->names->shard_urls ? me->names->shard_urls : "");
 }
 
 /* Either list may be older than a removal. */
@@ -189,14 +192,14 @@ static void install(const struct member *me, const struct membership *m)
 
 static void refresh(const struct member *me)
 {
-    install(me, me->replica ? replica_membership(me->replica) : nullptr);
+    install(me, member_has_replica(me) ? replica_membership(me->replica) : nullptr);
 }
 
 /* ---- removed members ---- */
 
 static void store_removed(struct member *me, bool succeeded)
 {
-    if (succeeded && me->replica)
+    if (succeeded && member_has_replica(me))
         members_file_write(me->names->file, me->names->removed_text);
 }
 
@@ -259,7 +262,7 @@ static void follow_commit(struct member *me, const struct raft_configuration *c)
 /* Returns whether this node's own log is enough to recognize its leader. */
 static bool is_settled(const struct member *me)
 {
-    const struct raft *raft = me->replica ? replica_raft(me->replica) : nullptr;
+    const struct raft *raft = member_has_replica(me) ? replica_raft(me->replica) : nullptr;
     return raft && raft_configuration_find(raft_configuration_latest(raft), raft_leader(raft)) &&
            raft_configuration_find(raft_configuration_latest(raft), me->id);
 }
@@ -348,11 +351,11 @@ void tls_names_end_visit(struct member *me, const char *url)
 
 void member_partner(struct member *me, struct digest cluster, const char *urls)
 {
-    snprintf(me->partner_urls, sizeof(me->partner_urls), "%s", urls);
+    snprintf(me->names->partner_urls, sizeof(me->names->partner_urls), "%s", urls);
     me->site.partner[0] = '\0';
     if (urls[0])
         hex128(cluster, me->site.partner);
-    if (me->replica)
+    if (member_has_replica(me))
         refresh(me);
 }
 
@@ -364,9 +367,9 @@ void member_shards(struct member *me, const struct shard_map *map)
     for (uint32_t i = 0; i < map->cluster_count && !map->detached; i++)
         if (!digest_equal(map->clusters[i].id, map->self))
             buf_printf(&urls, "%s%s", urls.len > 0 ? "," : "", map->clusters[i].urls);
-    mem_free(me->shard_urls);
-    me->shard_urls = (char *)buf_take(&urls, &len);
-    if (me->replica)
+    mem_free(me->names->shard_urls);
+    me->names->shard_urls = (char *)buf_take(&urls, &len);
+    if (member_has_replica(me))
         refresh(me);
 }
 
@@ -391,15 +394,15 @@ void tls_names_turn(struct member *me)
     const struct raft_configuration *c = raft_configuration_committed(replica_raft(me->replica));
     if (c->index != n->committed_index) {
         follow_commit(me, c);
-        me->names_due = true;
+        n->names_due = true;
     }
     if ((n->reported.count > 0 || !n->has_had_leader) && is_settled(me)) {
         n->reported.count = 0;
-        n->has_had_leader = me->names_due = true;
+        n->has_had_leader = n->names_due = true;
     }
-    if (me->names_due)
+    if (n->names_due)
         refresh(me);
-    me->names_due = false;
+    n->names_due = false;
 }
 
 struct tls_names *tls_names_new(struct member *me)
@@ -414,8 +417,14 @@ void tls_names_close(struct member *me)
     members_file_close(me->names->file);
 }
 
+void tls_names_moved(struct member *me)
+{
+    me->names->names_due = true;
+}
+
 void tls_names_free(struct tls_names *n)
 {
     members_file_free(n->file);
+    mem_free(n->shard_urls);
     mem_free(n);
 }

@@ -100,7 +100,7 @@ static void note_flaw(struct tls_check *c, const char *name, const char *flaw)
 static void decide(struct tls_check *c)
 {
     const struct member *me = c->member;
-    if (!me->replica) {
+    if (!member_has_replica(me)) {
         err_set(&c->obstacle, ERR_SHUTTING_DOWN, "this node is shutting down");
     } else if (c->obstacle.code == 0 && upgrade_members_changed(me, c->configuration)) {
         err_set(&c->obstacle, ERR_CONFLICT,

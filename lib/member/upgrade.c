@@ -22,6 +22,21 @@
 #include "lib/base/version.h"
 #include "lib/member/member_internal.h"
 
+/* What a member does while its state is below STATE_FORMAT_SERVED. */
+struct format_gate {
+    uint64_t led_us;   /* when a leader was first known, or 0 */
+    uint64_t due_us;   /* the earliest time for a leader's next attempt to switch */
+    uint64_t asked_us; /* when a follower last sent its request */
+    struct link_call request;
+    char why[600];        /* empty unless the leader has refused it */
+    uint64_t format_said; /* the latest format that has been logged */
+};
+
+struct format_gate *upgrade_gate_new(void)
+{
+    return mem_zalloc(sizeof(struct format_gate));
+}
+
 #define FORMAT_HEADER     "RaftKV-Format"     /* the highest format that a node understands */
 #define NEW_FORMAT_HEADER "RaftKV-New-Format" /* the format in which it would found a cluster */
 
@@ -179,7 +194,7 @@ static void decide(struct upgrade *u)
 {
     struct member *me = u->member;
     struct api_error e;
-    if (!me->replica) {
+    if (!member_has_replica(me)) {
         err_set(&u->obstacle, ERR_SHUTTING_DOWN, "this node is shutting down");
     } else if (u->obstacle.code == 0 && upgrade_members_changed(me, u->configuration)) {
         err_set(&u->obstacle, ERR_CONFLICT,
@@ -287,24 +302,24 @@ void member_upgrade(struct member *me, struct api_call *call)
 
 bool upgrade_awaited(const struct member *me)
 {
-    return me->replica && replica_gated(me->replica);
+    return member_has_replica(me) && replica_gated(me->replica);
 }
 
 const char *upgrade_describe(const struct member *me)
 {
-    return me->gate.why[0] ? me->gate.why
-                           : "this node has not applied the switch to data format 6 or later yet";
+    return me->gate->why[0] ? me->gate->why
+                            : "this node has not applied the switch to data format 6 or later yet";
 }
 
 bool member_switch_expected(const struct member *me)
 {
-    return upgrade_awaited(me) && member_leader(me) && !member_stopping(me) && !me->gate.why[0] &&
-           (me->gate.led_us == 0 || clock_now_us() < me->gate.led_us + UPGRADE_EXPECTED_US);
+    return upgrade_awaited(me) && member_leader(me) && !member_stopping(me) && !me->gate->why[0] &&
+           (me->gate->led_us == 0 || clock_now_us() < me->gate->led_us + UPGRADE_EXPECTED_US);
 }
 
 static void leader_answered(void *member, const struct link_reply *reply)
 {
-    struct format_gate *gate = &((struct member *)member)->gate;
+    struct format_gate *gate = ((struct member *)member)->gate;
     char why[sizeof(gate->why)] = "", quoted[2 * sizeof(why)];
     struct api_error e;
     if (reply->verdict == LINK_ANSWERED && !link_served(reply, &e) && e.code != ERR_NO_LEADER &&
@@ -331,20 +346,20 @@ static void ask_leader(struct member *me, const struct member_address *leader)
         .content_type = "application/json",
         .timeout_ms = 2 * UPGRADE_ASK_MS,
         .reply_max = 1 << 20};
-    link_send(member_link(me), &me->gate.request, &request, leader_answered, me);
+    link_send(member_link(me), &me->gate->request, &request, leader_answered, me);
 }
 
 void upgrade_turn(struct member *me, uint64_t now_us)
 {
     const struct raft *raft = replica_raft(me->replica);
-    struct format_gate *gate = &me->gate;
-    if (me->format_said < replica_header(me->replica)->format) {
-        me->format_said = replica_header(me->replica)->format;
-        log_info("data format", "format=%" PRIu64, me->format_said);
+    struct format_gate *gate = me->gate;
+    if (gate->format_said < replica_header(me->replica)->format) {
+        gate->format_said = replica_header(me->replica)->format;
+        log_info("data format", "format=%" PRIu64, gate->format_said);
         dropin_members_changed(me);
     }
     const struct member_address *leader = upgrade_awaited(me) ? member_leader(me) : nullptr;
-    if (!leader || member_stopping(me) || heal_refuses_clients(me) || me->failed)
+    if (!leader || member_is_ending(me) || heal_refuses_clients(me))
         return;
     const uint32_t ask_ms = (uint32_t)MIN(me->options.election_timeout_ms, UPGRADE_ASK_MS);
     const uint64_t timeout_us = ask_ms * UINT64_C(1000);

@@ -9,6 +9,7 @@
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/kv/txn/txn.h"
+#include "lib/member/states.h"
 #include "lib/page/page_internal.h"
 #include "lib/raft/trace_table.h"
 #include "lib/threads/faults.h"
@@ -129,7 +130,7 @@ static void put_entries(const struct live_page *page, uint64_t count, bool comma
                         struct buf *out)
 {
     static const char *const kinds[] = {"normal", "noop", "configuration"};
-    raft_index last = member_replica(page->member)
+    raft_index last = member_has_replica(page->member)
                           ? raft_last_index(replica_raft(member_replica(page->member)))
                           : 0;
     buf_append_str(out, "\"entries\":[");
@@ -210,7 +211,7 @@ static void put_decisions(struct live_page *page, bool recent, struct buf *out)
 {
     struct raft_trace *trace = mem_calloc(DEBUG_TRACE, sizeof(*trace));
     uint32_t count =
-        member_replica(page->member)
+        member_has_replica(page->member)
             ? raft_trace_read(replica_raft(member_replica(page->member)), 0, trace, DEBUG_TRACE)
             : 0;
     uint64_t now_us = clock_now_us();
@@ -365,7 +366,7 @@ static void put_troubles(struct live_page *page, struct buf *out)
 void debug_raft(struct live_page *page, struct buf *out)
 {
     buf_append_byte(out, '{');
-    if (member_replica(page->member)) {
+    if (member_has_replica(page->member)) {
         const struct raft *raft = replica_raft(member_replica(page->member));
         put_core(page, raft, out);
         put_shard(page, out);

@@ -14,6 +14,7 @@
 #include "lib/base/secret.h"
 #include "lib/doctor/doctor.h"
 #include "lib/member/member.h"
+#include "lib/member/states.h"
 #include "lib/net/http/http_route.h"
 #include "lib/net/url.h"
 #include "lib/server/server.h"
@@ -116,8 +117,9 @@ static void poll_stopping(void *self)
 
 static const char *own_url(const struct page_doctor *p)
 {
-    const struct member_address *self =
-        member_replica(p->member) ? member_address_of(p->member, member_id(p->member)) : nullptr;
+    const struct member_address *self = member_has_replica(p->member)
+                                            ? member_address_of(p->member, member_id(p->member))
+                                            : nullptr;
     return self ? self->url : member_options(p->member)->advertise;
 }
 

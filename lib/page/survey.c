@@ -21,6 +21,7 @@
 #include "lib/base/json_text.h"
 #include "lib/base/mem.h"
 #include "lib/base/prng.h"
+#include "lib/member/states.h"
 #include "lib/page/page_internal.h"
 
 enum {
@@ -127,7 +128,7 @@ static void make_answer(struct round *o)
 {
     const struct live_page *page = o->page;
     const struct raft_configuration *c =
-        member_replica(page->member)
+        member_has_replica(page->member)
             ? &replica_membership(member_replica(page->member))->configuration
             : nullptr;
     char id[HEX64_BYTES];
@@ -243,8 +244,9 @@ static void ask(struct respondent *p)
 static void round_begin(struct round *o)
 {
     const struct live_page *page = o->page;
-    const struct membership *m =
-        member_replica(page->member) ? replica_membership(member_replica(page->member)) : nullptr;
+    const struct membership *m = member_has_replica(page->member)
+                                     ? replica_membership(member_replica(page->member))
+                                     : nullptr;
     o->begun_us = clock_now_us();
     loop_timer_at(o->patience, o->begun_us + SURVEY_PATIENCE_US);
     for (uint32_t i = 0; m && i < m->configuration.count; i++) {

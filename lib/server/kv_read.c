@@ -11,6 +11,7 @@
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/kv/gaps.h"
+#include "lib/member/states.h"
 #include "lib/server/shard/shard_internal.h"
 #include "lib/server/txn/write_queue_internal.h"
 
@@ -130,7 +131,7 @@ static bool resume(struct server *s, struct kv_read *r)
 {
     struct replica_request *request = &r->request.replica;
     uint64_t now_us = clock_now_us();
-    if (!member_replica(s->member)) {
+    if (!member_has_replica(s->member)) {
         kv_read_abandon(r, ERR_SHUTTING_DOWN, "this node is shutting down");
         return false;
     }
@@ -313,7 +314,7 @@ static bool turn_away(struct server *s, struct api_call *call)
     struct err err;
     if (check_options(s, q, &err) != 0)
         kv_read_reject(s, call, &err);
-    else if (!member_replica(s->member))
+    else if (!member_has_replica(s->member))
         api_refuse(call, ERR_SHUTTING_DOWN, "this node is shutting down");
     else if (leader && leader->id != member_id(s->member) && kv_read_mode(s, q) != REPLICA_STALE)
         server_redirect(s, call, leader);

@@ -9,6 +9,7 @@
 #include "lib/base/mem.h"
 #include "lib/kv/command_rows.h"
 #include "lib/kv/txn/trial.h"
+#include "lib/member/states.h"
 #include "lib/replica/delete_limit.h"
 #include "lib/replica/writes.h"
 #include "lib/server/auth/auth_call_internal.h"
@@ -314,7 +315,7 @@ void kv_write_resume(struct server *s, const struct kv_write *before, enum write
     struct kv_write w = *before;
     struct write_verdict v;
     w.stage = stage;
-    if (!member_replica(s->member)) {
+    if (!member_has_replica(s->member)) {
         kv_write_refuse(s, w.call, ERR_SHUTTING_DOWN, "this node is shutting down");
         return;
     }

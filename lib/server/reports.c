@@ -4,6 +4,7 @@
 #include "lib/base/limit_hit.h"
 #include "lib/base/mem.h"
 #include "lib/kv/version_jump.h"
+#include "lib/member/states.h"
 #include "lib/member/timings.h"
 #include "lib/net/names.h"
 #include "lib/server/archive_reports_internal.h"
@@ -95,7 +96,7 @@ bool server_primary(const struct server *s, struct problems *checks)
 
 uint64_t server_versions_ahead_ms(const struct server *s)
 {
-    kv_version version = member_replica(s->member) ? s->site->applied(s->site) : 0;
+    kv_version version = member_has_replica(s->member) ? s->site->applied(s->site) : 0;
     kv_version clock = version_jump_clock(clock_wall_ms(), version);
     return version > clock ? (version - clock) / JUMP_VERSIONS_PER_MS : 0;
 }

@@ -6,6 +6,7 @@
 #include "lib/base/clock.h"
 #include "lib/base/limit_hit.h"
 #include "lib/base/mem.h"
+#include "lib/member/states.h"
 #include "lib/server/auth/passwords_internal.h"
 #include "lib/server/forward/bundles_internal.h"
 #include "lib/server/lease/renewal_groups_internal.h"
@@ -37,7 +38,7 @@ static void finish(void *server, struct api_call *call, struct api_response *res
         return;
     if ((failed || s->options.audit) && !call->request.caller.shard)
         audit_call(s, call, response, served);
-    if (failed && response->error->code == ERR_DISK_FULL && member_replica(s->member) &&
+    if (failed && response->error->code == ERR_DISK_FULL && member_has_replica(s->member) &&
         replica_header(member_replica(s->member))->over_quota)
         limit_hit(HIT_QUOTA);
     void *copies = call->guard.copies;

@@ -3,6 +3,7 @@
  * many reads may be queued. The watchdog then ends their calls at their deadlines, and results
  * that arrive later are dropped. It also ends the reads that wait for a version, once they are unwanted.
  */
+#include "lib/member/states.h"
 #include "lib/server/server_internal.h"
 
 enum { WATCHDOG_INTERVAL_US = 50000, WAITS_INTERVAL_US = 1000000 };
@@ -56,7 +57,8 @@ static void poll_waits(void *server)
 {
     struct server *s = server;
     s->waits_timer_set = false;
-    if (member_replica(s->member) && replica_reads_cancel(member_replica(s->member), is_unwanted))
+    if (member_has_replica(s->member) &&
+        replica_reads_cancel(member_replica(s->member), is_unwanted))
         watchdog_note_wait(s);
 }
 

@@ -219,7 +219,7 @@ static void leaders_draw_nonces(void)
     struct term_history drawn[3];
     for (size_t i = 0; i < 3; i++) {
         struct member *me = begin(3);
-        me->replica = rig_replica(w.rig, LEADER);
+        set_replica(rig_replica(w.rig, LEADER));
         heal_turn(me);
         drawn[i] = me->healing->terms;
         CHECK_EQ(count_files(LOG_TERMS_NAME), 1);
@@ -233,7 +233,7 @@ static void leader_leaves_earlier_terms(void)
 {
     struct member *me = begin(3);
     me->healing->terms = history(term_now() - 1, 0); /* its own first entry is not committed yet */
-    me->replica = rig_replica(w.rig, LEADER);
+    set_replica(rig_replica(w.rig, LEADER));
     heal_turn(me);
     CHECK_EQ(me->healing->terms.runs[0].nonce, 0);
     finish();
@@ -458,6 +458,7 @@ static void room_needs_a_stored_finding(void)
 
 static void install(void)
 {
+    w.snapshots.receive.generation = 2;
     snapshots_install(&w.me, 2, &(struct snapshot_cut){});
     w.closed(&w.snapshots);
     w.snapshots.install.work.done(&w.snapshots.install.work);
@@ -474,7 +475,7 @@ static void replaced_state_is_kept(void)
     CHECK_EQ(access(path_of(DAMAGED_FOLDER "/kv.1.db"), F_OK), 0);
     heal_poll(&w.me, w.rig->now_us);
     CHECK_EQ(w.deleted[DELETE_KEPT], 0);
-    w.me.disk_free = 0;
+    w.disk_free = 0;
     heal_poll(&w.me, w.rig->now_us);
     CHECK_EQ(w.deleted[DELETE_KEPT], 1);
     finish();
@@ -486,9 +487,9 @@ static void hide_state(void)
     struct member *me = begin(3);
     struct err err = damage;
     REQUIRE(unlink(path_of("kv.1.db")) == 0 && symlink("mounted", path_of("kv.1.db")) == 0);
-    me->replica = nullptr;
+    set_replica(nullptr);
     REQUIRE(heal_resume(me, &err) == 0 && heal_take_state_error(me, &err) == 0);
-    me->replica = rig_replica(w.rig, SELF);
+    set_replica(rig_replica(w.rig, SELF));
     heal_replica_started(me);
     write_file("mounted");
     REQUIRE(run(BRIEFLY_S) == LEADER);
@@ -632,7 +633,7 @@ static void damaged_log_is_kept(void)
             err.cause = CAUSE_OTHER_RELEASE;
         if (reason == FOLDER_IS_USERS)
             write_file(DAMAGED_FOLDER);
-        w.me.replica = nullptr;
+        set_replica(nullptr);
         if (heal_take_log_error(&w.me, &err) == 0) {
             heal_start(&w.me);
             run(1);
@@ -707,7 +708,7 @@ static void replacement_needs_silence(void)
 static void called_node_founds_nothing(void)
 {
     struct member *me = begin(3);
-    me->replica = nullptr;
+    set_replica(nullptr);
     calls_begin(me);
     rig_sleep(w.rig, 5 * SECOND);
     CHECK_EQ(calls_judge(me), FOUNDING_ALLOWED);
@@ -731,7 +732,7 @@ static void late_call(void)
     w.host = "n2";
     CHECK(withdraws());
     restart();
-    me->replica = nullptr;
+    set_replica(nullptr);
     me->calls = (struct calls){};
     calls_begin(me);
     CHECK_EQ(calls_judge(me), FOUNDING_FORBIDDEN);
@@ -773,7 +774,7 @@ static void overtaken_founder_withdraws(void)
         struct member *me = begin(3);
         struct digest cluster = membership_cluster_id(&w.rig->first);
         case_row("row %d", i);
-        me->replica = nullptr;
+        set_replica(nullptr);
         me->options.cluster_count = 3;
         memcpy(me->options.cluster, w.rig->first.addresses, 3 * sizeof(me->options.cluster[0]));
         REQUIRE(forming_start(me, nullptr) == 0);
@@ -783,7 +784,7 @@ static void overtaken_founder_withdraws(void)
         cluster.lo += i == ADDED_ELSEWHERE;
         REQUIRE(forming_adopt(me, cluster));
         w.posted->done(w.posted);
-        me->replica = rig_replica(w.rig, SELF);
+        set_replica(rig_replica(w.rig, SELF));
         calls_note(me, nullptr, 9, "http://n9");
         CHECK_EQ(stored_need() == REPAIR_RETIRING, i != ADDED_ELSEWHERE);
         finish();

@@ -55,9 +55,9 @@ static struct {
     void (*helped)(struct work *);
     struct work *posted; /* the last work for a worker */
     void (*closed)(void *);
-    const char *host; /* of every request that the member receives */
-    uint64_t free_bytes;
-    uint64_t damages_copied; /* that a copy of the live data has left behind */
+    const char *host;               /* of every request that the member receives */
+    uint64_t free_bytes, disk_free; /* for the state, and as space.c has measured it */
+    uint64_t damages_copied;        /* that a copy of the live data has left behind */
     kv_version auth_version;
     unsigned deleted[DELETE_OTHERS + 1];
     raft_id fetches_from;
@@ -185,6 +185,15 @@ WRAP(void, snapshots_delete, struct snapshots *, enum deletion what, uint64_t)
 WRAP(uint64_t, kv_link_free_bytes, const struct data_dir *, uint64_t)
 {
     return w.free_bytes;
+}
+
+WRAP(struct space_figures, space_figures, const struct member *)
+{
+    return (struct space_figures){.disk_free = w.disk_free};
+}
+
+WRAP(void, space_measure_directory, struct member *)
+{
 }
 
 WRAP(int, data_dir_rename, struct data_dir *d, const char *from, const char *to, struct err *err)
@@ -351,15 +360,24 @@ static raft_id run(unsigned seconds)
     return w.fetches_from;
 }
 
+/* Takes the member back to its start, or gives it a replica as a start does. */
+static void set_replica(struct replica *replica)
+{
+    w.me.replica = replica;
+    w.me.state = MEMBER_STARTING;
+    if (replica)
+        member_enter(&w.me, heal_lacks_state(&w.me) ? MEMBER_STATELESS : MEMBER_RUNNING);
+}
+
 static void start(void)
 {
     struct member *me = &w.me;
     struct err err = {};
-    me->replica = nullptr;
+    set_replica(nullptr);
     me->healing = heal_new(me);
     me->stored.kv_generation = me->kv_generation;
     REQUIRE(heal_prepare(me, &err) == 0 && heal_resume(me, &err) == 0);
-    me->replica = rig_replica(w.rig, SELF);
+    set_replica(rig_replica(w.rig, SELF));
     heal_replica_started(me);
 }
 
@@ -387,6 +405,8 @@ static void finish(void)
 {
     stop();
     auth_free(w.me.auth);
+    mem_free(w.me.availability);
+    mem_free(w.me.gate);
     data_dir_close(w.me.dir);
     rig_free(w.rig);
 }
@@ -411,7 +431,7 @@ static struct member *begin(raft_id voters)
     rig_elect(w.rig, LEADER);
     rig_run(w.rig, 2 * RIG_HEARTBEAT);
     w.snapshots = (struct snapshots){.member = me, .helper = (struct worker *)&w};
-    w.free_bytes = me->disk_free = UINT64_C(1) << 40;
+    w.free_bytes = w.disk_free = UINT64_C(1) << 40;
     w.host = "n2";
     me->options = (struct member_options){.name = "n2",
                                           .advertise = "http://n2",
@@ -419,8 +439,10 @@ static struct member *begin(raft_id voters)
                                           .heal_limit = 2,
                                           .election_timeout_ms = RIG_ELECTION / 1000};
     me->id = me->stored.member_id = SELF;
-    me->has_cluster = me->stored.has_cluster = true;
-    me->cluster_id = w.rig->cluster_id;
+    me->stored.has_cluster = true;
+    member_name_cluster(me, w.rig->cluster_id);
+    me->availability = availability_new();
+    me->gate = upgrade_gate_new();
     me->stored.snapshot_membership = w.rig->first;
     me->kv_generation = 1;
     me->snapshots = &w.snapshots;

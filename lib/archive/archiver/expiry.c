@@ -3,6 +3,7 @@
 
 #include "lib/archive/archiver/archiver_internal.h"
 #include "lib/archive/base.h"
+#include "lib/base/check.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
 
@@ -19,9 +20,24 @@ static bool is_data(const struct object *o)
     return o->kind < OBJECT_TERM;
 }
 
+/* Deletes an object that the plan does not keep. The assertions hold for every listing, whatever the bucket has lost or
+ * gained; see lib/store/deletions.md. */
+static int delete_expired(struct archive *archive, const struct inventory *v,
+                          const struct line *last, const struct object *o, struct err *err)
+{
+    const struct object *base = nullptr;
+    for (const struct object *b = last->bases.at; b < last->bases.at + last->bases.count; b++)
+        base = b->unusable ? base : b;
+    ASSERT(object_is_in_branch(o, last->cluster, last->number));
+    ASSERT(base && o != base && o != line_find_part(last, base, 1));
+    ASSERT(o->kind != OBJECT_LOG || o->line != last->number || o->last <= base->index);
+    ASSERT(!is_data(o) || inventory_line(v, o->cluster, o->line)->forks.count == 0);
+    return archive_delete(archive, o, err);
+}
+
 /* A full disk has no room for the border until something has been deleted. The former border stays until then. */
 static int apply_plan(struct feed *f, struct archive *archive, const struct inventory *v,
-                      struct retention_plan *plan, struct err *err)
+                      const struct line *last, struct retention_plan *plan, struct err *err)
 {
     uint64_t deleted = 0;
     const int recorded = archive_write_record(archive, &plan->border, err);
@@ -31,13 +47,13 @@ static int apply_plan(struct feed *f, struct archive *archive, const struct inve
         if (plan->kept[i] || !is_data(o))
             continue;
         code = archive_progress(archive, "deleting expired objects", deleted++, 0, err);
-        code = code ? code : archive_delete(archive, o, err);
+        code = code ? code : delete_expired(archive, v, last, o, err);
     }
     if (code == 0 && recorded != 0)
         code = archive_write_record(archive, &plan->border, err);
     for (size_t i = 0; code == 0 && deleted > 0 && i < v->objects.count; i++)
         if (!plan->kept[i] && !is_data(&v->objects.at[i]))
-            code = archive_delete(archive, &v->objects.at[i], err);
+            code = delete_expired(archive, v, last, &v->objects.at[i], err);
     if (code == 0 && deleted > 0)
         log_info("expired objects deleted", "cluster=%s objects=%" PRIu64, f->name, deleted);
     return code;
@@ -68,10 +84,11 @@ static int expire(struct feed *f, struct archive *archive, struct inventory *v, 
         return is_proved ? archive_write_record(archive, &q.border, err) : 0;
     }
     struct retention_plan plan = retention_decide(v, &q);
+    const struct line *last = inventory_line(v, f->cluster, view.number);
     if (!is_proved && plan.bases + plan.logs > 0)
-        code = prove_last_base(archive, inventory_line(v, f->cluster, view.number), err);
+        code = prove_last_base(archive, last, err);
     if (code == 0 && (is_proved || plan.bytes > 0))
-        code = apply_plan(f, archive, v, &plan, err);
+        code = apply_plan(f, archive, v, last, &plan, err);
     mem_free(plan.kept);
     return code;
 }

@@ -4,6 +4,7 @@
 #include <sys/param.h>
 
 #include "lib/archive/archiver/feed_internal.h"
+#include "lib/base/check.h"
 #include "lib/base/clock.h"
 #include "lib/base/prng.h"
 
@@ -81,8 +82,10 @@ static int claim(struct copier *c, struct object *term, const char *folder, stru
     code = code ? code : feed_request(c, 0, false, &end, err);
     if (code != 0 || !has_foreign_term(v->objects, &end, !*folder && v->line_count == 0))
         return code;
-    if (term->nonce != 0)
+    if (term->nonce != 0) { /* it is the record that this archiver has just written */
+        ASSERT(term->kind == OBJECT_TERM && digest_equal(term->cluster, c->feed->cluster));
         archive_delete(&c->archive, term, err);
+    }
     return err_set(err, LINE_LOST, "another cluster with the same id writes to line %" PRIu64,
                    term->line);
 }

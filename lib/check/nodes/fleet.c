@@ -9,7 +9,7 @@
 #include "lib/check/nodes/etcd/conversion_internal.h"
 #include "lib/check/nodes/fault/faults_internal.h"
 #include "lib/check/os/interpose.h"
-#include "lib/member/member.h"
+#include "lib/member/states.h"
 
 enum { RESTART_US = 500000, STARTING_US = 500000, DRIFT_PPM = 4000, ZONES = 3 };
 
@@ -128,6 +128,16 @@ WRAP(int, member_open, struct member *me, struct err *err)
         note_start(n);
     n->running = me;
     return real_member_open(me, err);
+}
+
+/* A node calls this function at the end of each iteration of its loop. */
+WRAP(void, member_turn_end, struct member *me)
+{
+    real_member_turn_end(me);
+    const char *broken = member_invariants(me);
+    if (broken)
+        violated(PROMISE_INVARIANTS, ALL_KEYS, "%s: it is not true that %s",
+                 node_current()->host->name, broken);
 }
 
 static void spawn(struct node *n)

@@ -20,6 +20,7 @@
     X(ARCHIVE, "continuous backup")                                                                \
     X(BUSY, "busy loops")                                                                          \
     X(PROTOCOL, "well-formed responses")                                                           \
+    X(INVARIANTS, "invariants of a member")                                                        \
     X(CRASH, "no crash")
 
 enum promise {

@@ -10,6 +10,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "lib/base/check.h"
 #include "lib/base/clock.h"
 #include "lib/base/hash.h"
 #include "lib/base/log.h"
@@ -149,8 +150,8 @@ int bootstrap_start(struct dropin *d, struct err *err)
 bool bootstrap_awaits_founders(const struct member *me)
 {
     const struct dropin *d = me->dropin;
-    return !me->replica && d->founders.configuration.count > 0 && d->origin.fingerprint == 0 &&
-           !d->options->existing;
+    return !member_has_replica(me) && d->founders.configuration.count > 0 &&
+           d->origin.fingerprint == 0 && !d->options->existing;
 }
 
 /* ---- entering ---- */
@@ -206,6 +207,7 @@ void bootstrap_again(struct dropin *d, uint64_t attempt)
         "conversion abandoned",
         "what=\"this member's cluster will never open, so it begins again from etcd's files\"");
     d->origin.attempt = attempt;
+    ASSERT(member_service(d->member) == SERVICE_CLOSED); /* the next start deletes the files */
     d->origin.wipes = 1;
     reader_thread_post(d, READING_ORIGIN, start_again);
 }

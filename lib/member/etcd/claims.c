@@ -72,7 +72,7 @@ void claims_surveyed(struct dropin *d)
 bool dropin_withholds_log(const struct member *me, raft_id id)
 {
     const struct member_address *a =
-        me->dropin && me->replica ? replica_address(me->replica, id) : nullptr;
+        me->dropin && member_has_replica(me) ? replica_address(me->replica, id) : nullptr;
     return a && membership_unclaimed(a) &&
            !raft_configuration_is_voter(raft_configuration_latest(replica_raft(me->replica)), id);
 }

@@ -41,7 +41,7 @@ static uint64_t missing_bytes(const struct dropin *d)
 {
     const struct reading *r = &d->reading;
     uint64_t needed = r->image ? etcd_image_facts(r->image)->bytes_needed : 0;
-    uint64_t has = d->member->least_free +
+    uint64_t has = space_figures(d->member).least_free +
                    (r->image ? etcd_image_facts(r->image)->bytes_in_use / 1000 * r->copied : 0);
     return needed > has + MEMBER_DISK_RESERVE ? needed - has : MEMBER_DISK_RESERVE;
 }
@@ -58,7 +58,7 @@ static void say_short_of_space(struct dropin *d, const char *refusal)
         return;
     d->short_said_us = now_us;
     log_warn("conversion lacks space", "free=%llu missing=%llu what=%s",
-             (unsigned long long)d->member->least_free, (unsigned long long)missing,
+             (unsigned long long)space_figures(d->member).least_free, (unsigned long long)missing,
              log_quote(d->doing, quoted, sizeof(quoted)));
 }
 

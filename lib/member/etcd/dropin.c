@@ -19,7 +19,8 @@ enum {
 
 static enum state_stage stage_of(const struct member *me)
 {
-    return me->replica ? (enum state_stage)replica_header(me->replica)->stage : STAGE_NEW;
+    return member_has_replica(me) ? (enum state_stage)replica_header(me->replica)->stage
+                                  : STAGE_NEW;
 }
 
 bool dropin_closed(const struct member *me)
@@ -106,13 +107,14 @@ void dropin_wake(struct dropin *d)
 
 void dropin_surveyed(struct dropin *d)
 {
-    if (!d->member->replica) {
+    const enum member_service service = member_service(d->member);
+    if (!member_has_replica(d->member)) {
         bootstrap_surveyed(d);
         return;
     }
-    if (heal_refuses_clients(d->member))
+    if (service == SERVICE_REPAIRING)
         return;
-    if (dropin_closed(d->member))
+    if (service == SERVICE_CLOSED)
         conversion_surveyed(d);
     claims_surveyed(d);
 }
@@ -139,13 +141,13 @@ static void timer_due(void *dropin)
     struct member *me = d->member;
     uint64_t now_us = clock_now_us();
     bool busy = dropin_closed(me) || d->options->quota_bytes > 0;
-    if (me->phase == MEMBER_STOPPING || me->failed)
+    if (member_is_ending(me))
         return;
-    if (!me->replica) {
+    if (!member_has_replica(me)) {
         bootstrap_turn(d);
-    } else if (member_paused(me) || heal_refuses_clients(me)) {
+    } else if (member_paused(me) || member_service(me) == SERVICE_REPAIRING) {
         busy = true;
-    } else if (dropin_closed(me)) {
+    } else if (member_service(me) == SERVICE_CLOSED) {
         conversion_turn(d);
         claims_turn(d);
     } else {
@@ -187,7 +189,7 @@ int dropin_prepare(struct member *me, struct err *err)
 
 int dropin_start(struct member *me, struct err *err)
 {
-    me->phase = MEMBER_FORMING;
+    member_enter(me, MEMBER_FORMING);
     calls_begin(me);
     dropin_wake(me->dropin);
     return bootstrap_start(me->dropin, err);

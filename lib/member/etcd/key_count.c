@@ -59,7 +59,7 @@ uint64_t dropin_key_count(const struct member *me)
 {
     const struct counted_keys *known = &me->dropin->key_count.known;
     struct machine_stats m = {};
-    if (me->replica)
+    if (member_has_replica(me))
         machine_stats(me->machine, &m);
     return known->index > m.flushed ? known->keys : m.keys;
 }

@@ -16,8 +16,8 @@ enum { SURVEY_ASK_MS = 1000, STATEMENT_NUMBERS = 5 };
 void dropin_hello_header(const struct member *me, struct reply *reply)
 {
     struct dropin *d = me->dropin;
-    const struct digest cluster = me->has_cluster ? me->cluster_id : d->cluster;
-    bool leads = me->replica && raft_leader_ready(replica_raft(me->replica));
+    const struct digest cluster = member_knows_cluster(me) ? me->cluster_id : d->cluster;
+    bool leads = member_has_replica(me) && raft_leader_ready(replica_raft(me->replica));
     const uint64_t numbers[STATEMENT_NUMBERS] = {cluster.hi, cluster.lo, d->origin.tip.term,
                                                  d->origin.tip.index, leads};
     static_assert(STATEMENT_NUMBERS * HEX64_BYTES < sizeof(d->statement), "the text fits");
@@ -63,8 +63,8 @@ static bool is_other_founder(const struct surveyed *s)
 {
     const struct member *me = s->dropin->member;
     const struct member_address *a = membership_by_id(&s->dropin->founders, s->asked.id);
-    return !me->replica && a && strcmp(a->url, s->asked.url) != 0 && s->hello.id != a->id &&
-           !url_group_has(peer_urls_of(me, a->url), s->hello.url);
+    return !member_has_replica(me) && a && strcmp(a->url, s->asked.url) != 0 &&
+           s->hello.id != a->id && !url_group_has(peer_urls_of(me, a->url), s->hello.url);
 }
 
 static void take_answer(struct surveyed *s, const struct http_result *result)
@@ -90,7 +90,7 @@ static void answered(void *surveyed, const struct http_result *result)
     struct surveyed *s = surveyed;
     struct dropin *d = s->dropin;
     take_answer(s, result);
-    if (--d->unanswered == 0 && !d->stopped && !member_stopping(d->member) && !d->member->failed)
+    if (--d->unanswered == 0 && !d->stopped && !member_is_ending(d->member))
         dropin_surveyed(d);
 }
 
@@ -103,11 +103,11 @@ void survey_begin(struct dropin *d, const struct membership *members,
     d->surveyed_count = 0;
     for (uint32_t i = 0; i < members->configuration.count; i++) {
         const struct member_address *a = &members->addresses[i];
-        if (a->id == (me->replica ? me->id : d->id) || (wanted && !wanted(a)))
+        if (a->id == (member_has_replica(me) ? me->id : d->id) || (wanted && !wanted(a)))
             continue;
         struct surveyed *s = &d->surveyed[d->surveyed_count++];
         s->dropin = d;
-        s->asked = me->replica ? *member_address_of(me, a->id) : founder_address(s, a);
+        s->asked = member_has_replica(me) ? *member_address_of(me, a->id) : founder_address(s, a);
         d->unanswered++;
         peers_send_hello(me, s->asked.url, nullptr, SURVEY_ASK_MS, answered, s);
     }

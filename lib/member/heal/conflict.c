@@ -39,7 +39,7 @@ const struct term_history *heal_terms(struct member *me)
 {
     struct healing *h = me->healing;
     char text[TERM_HISTORY_BYTES];
-    if (!me->replica)
+    if (!member_has_replica(me))
         return &h->terms;
     const struct raft *raft = replica_raft(me->replica);
     term_history_follow(&h->terms, raft);
@@ -56,7 +56,7 @@ const struct term_history *heal_terms(struct member *me)
 void heal_store_terms(struct member *me)
 {
     char text[TERM_HISTORY_BYTES];
-    if (me->replica && heal_terms(me)->count > 0)
+    if (member_has_replica(me) && heal_terms(me)->count > 0)
         members_file_write(me->healing->terms_file,
                            abridged_text(me->healing, TERM_HISTORY_RUNS, text));
 }

@@ -69,7 +69,7 @@ void contacts_begin(struct healing *h, const struct membership *m)
 
 void heal_called_from(struct member *me, const char *url)
 {
-    if (me->healing->contacts && me->has_cluster && strlen(url) <= LIMIT_URL_BYTES)
+    if (me->healing->contacts && member_knows_cluster(me) && strlen(url) <= LIMIT_URL_BYTES)
         add_url(me->healing, url);
 }
 
@@ -87,7 +87,7 @@ static void hello_came(void *contact, const struct http_result *result)
     contact_answered(c, true);
     if (c->healing->stopped || result->code != 0 || result->status != 200 ||
         hello_decode(result->body, &h, nullptr) != 0 || !h.has_cluster ||
-        (me->has_cluster && !digest_equal(h.cluster, me->cluster_id))) {
+        (member_knows_cluster(me) && !digest_equal(h.cluster, me->cluster_id))) {
         c->listed_count = 0;
         return;
     }
@@ -103,7 +103,7 @@ static void hello_came(void *contact, const struct http_result *result)
 
 void contacts_poll(struct healing *h, uint64_t now_us, void (*ask)(struct contact *c))
 {
-    if (h->member->replica)
+    if (member_has_replica(h->member))
         add_members(h, replica_membership(h->member->replica));
     for (struct contact *c = h->contacts; c < h->contacts + h->contact_count; c++) {
         if (c->asked || now_us < c->ask_us)

@@ -4,12 +4,27 @@
 
 #include "lib/base/cause.h"
 #include "lib/base/clock.h"
+#include "lib/base/mem.h"
 #include "lib/base/restart.h"
 #include "lib/member/heal/heal_internal.h"
 
 enum {
     RECENT_US = 2000000
 }; /* the live data of a small file has been copied by then (kv_damage.c) */
+
+struct findings {
+    uint64_t noted_us;               /* when the record's need was found; 0: in an earlier run */
+    bool unwritable;                 /* see struct damage_facts */
+    atomic_bool read_failed;         /* a client has needed the damaged data */
+    char read_cause[ERR_TEXT_BYTES]; /* written under the mutex, before `read_failed` is set */
+    uint64_t damages_ended;          /* of kv_damage_stats.found */
+    bool drops_damaged_entries;      /* the log gives up its entries up to `log_damaged_to` */
+};
+
+struct findings *findings_new(void)
+{
+    return mem_zalloc(sizeof(struct findings));
+}
 
 /* ---- findings ---- */
 
@@ -22,7 +37,7 @@ void findings_note(struct healing *h, enum repair_need need, const char *cause)
     snprintf(h->record.cause, sizeof(h->record.cause), "%s", cause);
     pthread_mutex_unlock(&h->mutex);
     h->recorded = false;
-    h->noted_us = clock_now_us();
+    h->findings->noted_us = clock_now_us();
 }
 
 void findings_store(struct healing *h)
@@ -37,7 +52,7 @@ void findings_forget(struct healing *h)
     r.need = REPAIR_NOTHING;
     r.due = false;
     r.differing_members[0] = r.differing_members[1] = 0;
-    h->read_failed = false;
+    h->findings->read_failed = false;
     if (h->recorded && heal_record(h, &r, nullptr) == 0)
         return;
     pthread_mutex_lock(&h->mutex);
@@ -51,7 +66,7 @@ void heal_state_damaged(struct member *me, const char *cause)
     if (h->record.need != REPAIR_NOTHING && h->record.need != REPAIR_REPLACING)
         return;
     findings_note(h, REPAIR_DAMAGED, cause);
-    if (me->replica) /* before the next flush compacts the log */
+    if (member_has_replica(me)) /* before the next flush compacts the log */
         replica_set_damaged(me->replica, true,
                             findings_judge(h).holds_log && heal_log_shed(me) == 0);
     if (me->machine)
@@ -64,10 +79,10 @@ int heal_read_failed(struct member *me, struct err *err)
     if (!error_is_damage(err))
         return err->code;
     pthread_mutex_lock(&h->mutex);
-    if (!h->read_failed) {
+    if (!h->findings->read_failed) {
         heal_log(LOG_ERROR, "read found damage", err->text, nullptr);
-        snprintf(h->read_cause, sizeof(h->read_cause), "%s", err->text);
-        h->read_failed = true;
+        snprintf(h->findings->read_cause, sizeof(h->findings->read_cause), "%s", err->text);
+        h->findings->read_failed = true;
     }
     pthread_mutex_unlock(&h->mutex);
     if (!h->serves_alone) {
@@ -77,17 +92,25 @@ int heal_read_failed(struct member *me, struct err *err)
     return err->code;
 }
 
+void findings_set_extent(struct healing *h, enum damage_extent extent)
+{
+    const enum member_state state = extent == EXTENT_ABSENT ? MEMBER_STATELESS : MEMBER_RUNNING;
+    h->extent = extent;
+    if (member_has_replica(h->member) && member_state(h->member) != state)
+        member_enter(h->member, state);
+}
+
 void heal_state_unusable(struct member *me, enum damage_extent extent, const struct err *err)
 {
     struct healing *h = me->healing;
-    h->extent = extent;
+    findings_set_extent(h, extent);
     if (err) {
         h->failure = *err;
         heal_state_damaged(me, err->text);
     } else {
         err_caused(&h->failure, ERR_CORRUPT, CAUSE_DAMAGED, "%s", h->record.cause);
     }
-    if (!me->replica)
+    if (!member_has_replica(me))
         return;
     if (err)
         heal_log(LOG_ERROR, "applying halted",
@@ -102,19 +125,19 @@ void heal_log_damaged(struct member *me, struct log_damage damage, const char *c
 {
     struct healing *h = me->healing;
     const bool sheds = me->options.heal != MEMBER_HEAL_OFF;
-    if (h->log_damaged_to == 0 || sheds != h->drops_damaged_entries)
+    if (h->log_damaged_to == 0 || sheds != h->findings->drops_damaged_entries)
         heal_log(LOG_ERROR, "log damaged",
                  sheds ? "that part of the log is dropped as soon as kv.db has its entries"
                        : "only a start can drop that part, and not while healing is off",
                  cause);
     h->log_damaged_to = damage.last > h->log_damaged_to ? damage.last : h->log_damaged_to;
-    h->drops_damaged_entries = sheds;
+    h->findings->drops_damaged_entries = sheds;
     snprintf(h->log_cause, sizeof(h->log_cause), "%s", cause);
 }
 
 raft_index heal_log_shed(const struct member *me)
 {
-    return me->healing->drops_damaged_entries ? me->healing->log_damaged_to : 0;
+    return me->healing->findings->drops_damaged_entries ? me->healing->log_damaged_to : 0;
 }
 
 /* A quarantine must survive a restart in every mode, or the member would serve its state and could lose it. */
@@ -132,8 +155,8 @@ void findings_follow_quarantine(struct healing *h)
 
 void findings_turn(struct healing *h)
 {
-    if (h->read_failed)
-        heal_state_damaged(h->member, h->read_cause);
+    if (h->findings->read_failed)
+        heal_state_damaged(h->member, h->findings->read_cause);
 }
 
 /* A copy of the live data may leave the damage behind. */
@@ -142,14 +165,14 @@ static void follow_state(struct healing *h)
     struct member *me = h->member;
     struct machine_stats m;
     machine_stats(me->machine, &m);
-    const bool copied = !m.damage.present && m.damage.found > h->damages_ended;
-    h->unwritable = m.unwritable || (m.damage.present && m.flush_failing);
-    h->damages_ended = copied ? m.damage.found : h->damages_ended;
+    const bool copied = !m.damage.present && m.damage.found > h->findings->damages_ended;
+    h->findings->unwritable = m.unwritable || (m.damage.present && m.flush_failing);
+    h->findings->damages_ended = copied ? m.damage.found : h->findings->damages_ended;
     if (h->record.need == REPAIR_REPLACING ||
         (copied && h->record.need == REPAIR_DAMAGED && h->extent != EXTENT_ABSENT))
         findings_forget(h);
     if (h->record.need == REPAIR_NOTHING && h->extent == EXTENT_HALTED) {
-        h->extent = EXTENT_USABLE;
+        findings_set_extent(h, EXTENT_USABLE);
         replica_resume(me->replica, clock_now_us());
     }
     findings_turn(h);
@@ -197,7 +220,7 @@ static bool has_source(const struct member *me)
     const struct raft_configuration *c = raft_configuration_latest(replica_raft(me->replica));
     for (uint32_t i = 0; i < c->count && member_leader(me); i++) {
         const raft_id id = c->members[i].id;
-        const enum peer_trouble what = peer_trouble_of(&me->availability.health.troubles, id);
+        const enum peer_trouble what = peer_trouble_of(&availability_view(me)->troubles, id);
         if (id != me->id && availability_counts(me, id) && what != PEER_FLAWED &&
             what != PEER_DIFFERS)
             return true;
@@ -210,17 +233,18 @@ struct damage_verdict findings_judge(struct healing *h)
     const struct replica *replica = h->member->replica;
     if (finding_of(&h->record) == FINDING_NONE)
         return damage_judge(&(struct damage_facts){.finding = FINDING_NONE});
-    return damage_judge(&(struct damage_facts){
-        .finding = finding_of(&h->record),
-        .extent = h->extent,
-        .permission = permission_of(h),
-        .is_hidden = h->hidden,
-        .is_recent = h->noted_us > 0 && clock_now_us() < h->noted_us + RECENT_US,
-        .has_successor = replica && replica_has_successor(replica),
-        .has_source = replica && has_source(h->member),
-        .is_confirmed = h->transfer.from && h->transfer.confirmed,
-        .is_unwritable = h->unwritable,
-        .awaits_its_turn = source_sees_earlier_repair(h)});
+    return damage_judge(
+        &(struct damage_facts){.finding = finding_of(&h->record),
+                               .extent = h->extent,
+                               .permission = permission_of(h),
+                               .is_hidden = h->hidden,
+                               .is_recent = h->findings->noted_us > 0 &&
+                                            clock_now_us() < h->findings->noted_us + RECENT_US,
+                               .has_successor = replica && replica_has_successor(replica),
+                               .has_source = replica && has_source(h->member),
+                               .is_confirmed = h->transfer.from && h->transfer.confirmed,
+                               .is_unwritable = h->findings->unwritable,
+                               .awaits_its_turn = source_sees_earlier_repair(h)});
 }
 
 bool findings_go_on_without_state(struct healing *h, const struct repair_record *r)

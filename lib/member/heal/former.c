@@ -18,8 +18,7 @@
 
 static bool may_retire(const struct member *me)
 {
-    return me->replica && !me->dropin && !me->healing->stopped && !member_stopping(me) &&
-           !heal_has_conflict(me);
+    return member_is_active(me) && !me->dropin && !me->healing->stopped && !heal_has_conflict(me);
 }
 
 static bool is_own_place(const struct member *me, const struct api_member *m)

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "lib/base/cause.h"
+#include "lib/base/check.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/member/heal/heal_internal.h"
@@ -87,7 +88,9 @@ struct healing *heal_new(struct member *me)
     struct healing *h = mem_zalloc(sizeof(*h));
     h->member = me;
     h->timer = loop_timer_new(me->loop, timer_due, h);
-    h->state_scrub.healing = h->log_scrub.healing = h;
+    h->findings = findings_new();
+    h->scrubs = scrubs_new(h);
+    h->replacement = replacement_new();
     h->terms_file = members_file_new(me, LOG_TERMS_NAME, terms_written);
     replaced_init(h);
     pthread_mutex_init(&h->mutex, nullptr);
@@ -206,9 +209,9 @@ void heal_snapshot_installed(struct member *me, raft_id sender, const struct ter
     count_repair(h);
     if (!heal_has_conflict(me))
         findings_forget(h);
-    h->extent = EXTENT_USABLE;
+    findings_set_extent(h, EXTENT_USABLE);
     h->hidden = false;
-    if (h->task == TASK_REPAIR && me->replica)
+    if (h->task == TASK_REPAIR && member_has_replica(me))
         repair_end(h);
 }
 
@@ -285,11 +288,6 @@ int heal_explain_exit(const struct healing *h, struct err *err)
                : err->code;
 }
 
-bool heal_holds(const struct member *me)
-{
-    return me->healing->task == TASK_LOST_LOG;
-}
-
 bool heal_lacks_state(const struct member *me)
 {
     return me->healing->extent == EXTENT_ABSENT;
@@ -297,16 +295,13 @@ bool heal_lacks_state(const struct member *me)
 
 bool heal_refuses_clients(const struct member *me)
 {
-    return heal_holds(me) || heal_lacks_state(me) ||
-           (me->replica && replica_refuses_clients(me->replica));
+    return me->healing->task == TASK_LOST_LOG || heal_lacks_state(me) ||
+           (member_has_replica(me) && replica_refuses_clients(me->replica));
 }
 
 void heal_start(struct member *me)
 {
     struct healing *h = me->healing;
-    me->phase = MEMBER_FORMING;
-    if (me->has_cluster)
-        hex128(me->cluster_id, me->site.cluster);
     contacts_begin(h, &h->members);
     loop_timer_at(h->timer, 0);
 }
@@ -314,8 +309,8 @@ void heal_start(struct member *me)
 void heal_replica_started(struct member *me)
 {
     replaced_recall(me->healing);
-    me->healing->hidden &= heal_lacks_state(me);
-    if (heal_lacks_state(me))
+    me->healing->hidden &= member_state(me) == MEMBER_STATELESS;
+    if (member_state(me) == MEMBER_STATELESS)
         replica_halt(me->replica, clock_now_us());
     if (me->healing->record.need == REPAIR_DIVERGED || heal_has_conflict(me))
         replica_mark_diverged(me->replica, clock_now_us());
@@ -326,8 +321,10 @@ void heal_replica_started(struct member *me)
 
 /* ---- while the member runs ---- */
 
+/* The files in damaged/ have been replaced, or a leader had confirmed a majority without them before they were moved. */
 void heal_discard_kept(struct healing *h)
 {
+    ASSERT(member_has_replica(h->member) && h->record.need != REPAIR_MOVING);
     if (h->files_kept)
         snapshots_discard_damaged(h->member);
     h->files_kept = false;
@@ -336,9 +333,10 @@ void heal_discard_kept(struct healing *h)
 void heal_poll(struct member *me, uint64_t now_us)
 {
     struct healing *h = me->healing;
-    if (!me->replica || member_stopping(me))
+    if (!member_is_active(me))
         return;
-    if (h->files_kept && (me->disk_free < HEAL_KEEP_FREE_BYTES || snapshots_space_lacking(me))) {
+    if (h->files_kept &&
+        (space_figures(me).disk_free < HEAL_KEEP_FREE_BYTES || snapshots_space_lacking(me))) {
         heal_log(LOG_WARN, "damaged files deleted",
                  "the disk needs the space of those that the last repair has kept", nullptr);
         heal_discard_kept(h);
@@ -369,6 +367,9 @@ void heal_free(struct healing *h)
     loop_timer_free(h->timer);
     members_file_free(h->terms_file);
     members_file_free(h->replaced.file);
+    mem_free(h->findings);
+    mem_free(h->scrubs);
+    mem_free(h->replacement);
     mem_free(h->contacts);
     mem_free(h);
 }

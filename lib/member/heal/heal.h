@@ -22,12 +22,11 @@ int heal_resume(struct member *me, struct err *err);
  * repair it, and otherwise the error's code. */
 int heal_take_log_error(struct member *me, struct err *err);
 int heal_take_state_error(struct member *me, struct err *err);
-/* Returns whether this run only gives up a damaged log. It then has no replica, and ends with a restart or an error. */
-bool heal_holds(const struct member *me);
-bool heal_lacks_state(const struct member *me); /* no file of it is open */
+/* Returns whether no file of the state is open. Once there is a replica, that is MEMBER_STATELESS. */
+bool heal_lacks_state(const struct member *me);
 bool heal_refuses_clients(
     const struct member *me);       /* it serves no clients until a repair has ended */
-void heal_start(struct member *me); /* in place of the replica, if heal_holds */
+void heal_start(struct member *me); /* in place of the replica, in MEMBER_LOG_LOST */
 void heal_called_from(struct member *me, const char *url); /* a member of its cluster is there */
 void heal_replica_started(struct member *me);
 
@@ -96,6 +95,7 @@ void heal_snapshot_progressed(struct member *me, raft_id sender, uint64_t offset
 void heal_snapshot_refused(struct member *me, raft_id sender, const struct err *err);
 /* Returns the size of this member's state if it may be deleted to make room for the sender's, and otherwise 0. */
 uint64_t heal_expendable_bytes(struct member *me, raft_id sender);
+void heal_assert_expendable(const struct member *me, raft_id sender); /* before it is deleted */
 
 /* ---- reports ---- */
 

@@ -86,33 +86,6 @@ struct transfer {
     uint64_t chunks_due_until_us; /* until then, further chunks are expected */
 };
 
-struct scrub {
-    struct scrub_work work;
-    struct healing *healing;
-    bool busy, begun;
-    bool failing;             /* its next step cannot be read, which has been logged */
-    int64_t began_us, due_us; /* of the pass, and of its next step */
-    uint64_t generation;      /* of the state when the step was posted */
-};
-
-/* A voter that a spare misses. */
-struct silent_voter {
-    raft_id id;
-    raft_id successor; /* the learner that is due to replace it, or 0 */
-    uint64_t waited_us;
-    const char *declined; /* the reason as last logged, or NULL */
-};
-
-struct replacement {
-    bool asked;
-    raft_id replaced, accepted; /* the member in the last request, and in the last accepted one */
-    char subject[LIMIT_NAME_BYTES + 64]; /* what it asks for, as text */
-    char refusal[ERR_TEXT_BYTES];        /* as last logged */
-    bool at_limit;                       /* that is the reason of the last refusal */
-    uint64_t polled_us;
-    struct silent_voter voters[RAFT_MEMBERS_MAX];
-};
-
 struct healing {
     struct member *member;
     enum heal_task task;
@@ -127,22 +100,16 @@ struct healing {
     struct repair_record record;
     bool recorded;     /* its `need` is on the disk */
     bool write_failed; /* the last write of it has failed, and that has been logged */
-    uint64_t noted_us; /* when that was found; 0: in an earlier run */
     enum damage_extent extent;
-    bool unwritable;    /* see struct damage_facts */
-    bool hidden;        /* likewise: its file may be on a disk that is not mounted */
+    bool hidden;        /* its file may be on a disk that is not mounted */
     struct err failure; /* why the state is not usable */
     bool removed;       /* it knows that it is no member, or a leader has not listed it */
-    atomic_bool has_other_members;   /* it could take a state from them */
-    atomic_bool alone;               /* it is the only member */
-    atomic_bool serves_alone;        /* it is the only voter, and no learner could serve a read */
-    atomic_bool read_failed;         /* a client has needed the damaged data */
-    char read_cause[ERR_TEXT_BYTES]; /* written under the mutex, before `read_failed` is set */
+    atomic_bool has_other_members; /* it could take a state from them */
+    atomic_bool alone;             /* it is the only member */
+    atomic_bool serves_alone;      /* it is the only voter, and no learner could serve a read */
     atomic_bool limit_logged;
-    bool files_kept;        /* damaged/ may have files */
-    uint64_t damages_ended; /* of kv_damage_stats.found */
+    bool files_kept; /* damaged/ may have files */
     raft_index log_damaged_to;
-    bool drops_damaged_entries; /* the log gives up its entries up to there */
     char log_cause[ERR_TEXT_BYTES];
     struct term_history terms;
     struct members_file *terms_file;
@@ -154,9 +121,9 @@ struct healing {
     struct transfer transfer;
     struct err log_error; /* of TASK_LOST_LOG */
 
-    struct scrub state_scrub, log_scrub;
-    uint64_t scrubbed_bytes;
-    struct replacement replacement;
+    struct findings *findings;
+    struct scrubs *scrubs;
+    struct replacement *replacement;
     struct replaced replaced;
     char join_urls[REPAIR_URLS_BYTES]; /* what the member's `join` refers to after a lost log */
 };
@@ -179,10 +146,12 @@ void conflict_recall_terms(struct healing *h); /* up to the log's base, once the
 void conflict_begin(struct healing *h, const char *other); /* `other` names who lacks the entries */
 
 /* ---- findings.c ---- */
+struct findings *findings_new(void);
 /* Changes the record without storing it. */
 void findings_note(struct healing *h, enum repair_need need, const char *cause);
 void findings_store(struct healing *h); /* unless it is stored; a failure leaves `recorded` false */
-void findings_forget(struct healing *h); /* the need has ended */
+void findings_forget(struct healing *h);                                /* the need has ended */
+void findings_set_extent(struct healing *h, enum damage_extent extent); /* and the member's state */
 struct damage_verdict findings_judge(struct healing *h);
 bool findings_go_on_without_state(struct healing *h,
                                   const struct repair_record *r); /* on any thread */
@@ -191,6 +160,8 @@ void findings_turn(struct healing *h);
 void findings_poll(struct healing *h, uint64_t now_us);
 
 /* ---- scrub.c ---- */
+struct scrubs *scrubs_new(struct healing *h);
+uint64_t scrubs_bytes(const struct scrubs *all);
 void scrub_poll(struct healing *h, uint64_t now_us);
 
 /* ---- contacts.c ---- */
@@ -224,6 +195,7 @@ void lost_log_due(struct healing *h, uint64_t now_us);
 int lost_log_resume(struct healing *h, struct err *err); /* before the log is opened */
 
 /* ---- replacement.c ---- */
+struct replacement *replacement_new(void);
 void spare_poll(struct healing *h, uint64_t now_us);
 
 /* ---- reports.c ---- */

@@ -9,6 +9,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "lib/base/check.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
 #include "lib/member/heal/heal_internal.h"
@@ -22,14 +23,15 @@ bool lost_log_begin(struct healing *h, const struct err *err)
     struct snapshot_info *known = mem_zalloc(sizeof(*known));
     if (damaged_read_members(me->dir, known)) {
         h->members = known->membership;
-        me->cluster_id = known->cluster_id;
-        me->has_cluster = !digest_equal(known->cluster_id, (struct digest){});
+        if (!digest_equal(known->cluster_id, (struct digest){}))
+            member_name_cluster(me, known->cluster_id);
     }
     mem_free(known);
     if (h->members.configuration.count <= 1 && me->options.cluster_count <= 1 &&
         me->options.join_count == 0)
         return false;
     h->task = TASK_LOST_LOG;
+    member_enter(me, MEMBER_LOG_LOST);
     h->began_us = clock_now_us();
     h->log_error = *err;
     heal_log(LOG_ERROR, "log damaged",
@@ -58,6 +60,9 @@ static void give_up_log(struct healing *h, const struct api_status *s)
         if (!is_self(h->member, m) && len + strlen(m->url) + 2 <= sizeof(r.urls))
             len += (size_t)snprintf(r.urls + len, sizeof(r.urls) - len, "%s%s", len ? "," : "",
                                     m->url);
+    const struct member_options *o = &h->member->options;
+    ASSERT(member_state(h->member) == MEMBER_LOG_LOST && o->heal == MEMBER_HEAL_ALL);
+    ASSERT(!heal_has_conflict(h->member) && !dispensable_log_obstacle(s, o->name, o->advertise));
     if (damaged_discard(h->member->dir, nullptr, &err) != 0)
         member_give_up(h->member, &err);
     else
@@ -73,7 +78,7 @@ static void status_came(void *contact, const struct http_result *result)
     contact_answered(c, false);
     if (!h->stopped && !member_stopping(me) && result->code == 0 && result->status == 200 &&
         api_status_decode(result->body, s, nullptr) == 0 && s->leader[0] &&
-        (!me->has_cluster || digest_equal(s->cluster, me->cluster_id))) {
+        (!member_knows_cluster(me) || digest_equal(s->cluster, me->cluster_id))) {
         const char *obstacle = dispensable_log_obstacle(s, me->options.name, me->options.advertise);
         if (obstacle)
             heal_report(h, true, "%s", obstacle);

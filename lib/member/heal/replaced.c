@@ -11,7 +11,7 @@
 
 static void written(struct member *me, bool succeeded)
 {
-    if (succeeded && me->replica) /* the table may have changed meanwhile */
+    if (succeeded && member_has_replica(me)) /* the table may have changed meanwhile */
         replaced_store(me->healing);
 }
 
@@ -37,7 +37,7 @@ static void table_changed(struct healing *h)
 void heal_replacements_told(struct member *me, const char *text)
 {
     struct replaced *r = &me->healing->replaced;
-    if (!text || !me->replica || strcmp(text, r->text) == 0)
+    if (!text || !member_has_replica(me) || strcmp(text, r->text) == 0)
         return;
     replacement_table_merge(&r->table, text, me->cluster_id);
     table_changed(me->healing);

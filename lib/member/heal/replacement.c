@@ -4,6 +4,7 @@
 
 #include "lib/base/cause.h"
 #include "lib/base/clock.h"
+#include "lib/base/mem.h"
 #include "lib/member/heal/heal_internal.h"
 
 enum {
@@ -11,12 +12,35 @@ enum {
     SPARE_POLL_MAX_US = 2000000, /* a spare that has not run has observed nothing */
 };
 
+/* A voter that a spare misses. */
+struct silent_voter {
+    raft_id id;
+    raft_id successor; /* the learner that is due to replace it, or 0 */
+    uint64_t waited_us;
+    const char *declined; /* the reason as last logged, or NULL */
+};
+
+struct replacement {
+    bool asked;
+    raft_id replaced, accepted; /* the member in the last request, and in the last accepted one */
+    char subject[LIMIT_NAME_BYTES + 64]; /* what it asks for, as text */
+    char refusal[ERR_TEXT_BYTES];        /* as last logged */
+    bool at_limit;                       /* that is the reason of the last refusal */
+    uint64_t polled_us;
+    struct silent_voter voters[RAFT_MEMBERS_MAX];
+};
+
+struct replacement *replacement_new(void)
+{
+    return mem_zalloc(sizeof(struct replacement));
+}
+
 /* ---- the request ---- */
 
 static void answered(void *healing, const struct http_result *result)
 {
     struct healing *h = healing;
-    struct replacement *r = &h->replacement;
+    struct replacement *r = h->replacement;
     struct api_error e = {};
     r->asked = false;
     if (h->stopped)
@@ -38,14 +62,14 @@ static void answered(void *healing, const struct http_result *result)
 
 const char *heal_replacements_stopped(const struct member *me)
 {
-    const struct replacement *r = &me->healing->replacement;
-    return r->at_limit && !me->replica ? r->refusal : nullptr;
+    const struct replacement *r = me->healing->replacement;
+    return r->at_limit && !member_has_replica(me) ? r->refusal : nullptr;
 }
 
 void heal_ask_replacement(struct member *me, const char *url, const struct member_address *silent)
 {
     static const struct http_header json[] = {{"Content-Type", "application/json"}};
-    struct replacement *r = &me->healing->replacement;
+    struct replacement *r = me->healing->replacement;
     struct api_member_request q = {.if_silent = true};
     char target[LIMIT_URL_BYTES + 64], id[HEX64_BYTES];
     struct buf body;
@@ -77,7 +101,7 @@ void heal_ask_replacement(struct member *me, const char *url, const struct membe
 
 bool heal_is_stalled(const struct member *me, raft_id id)
 {
-    const enum peer_trouble what = peer_trouble_of(&me->availability.health.troubles, id);
+    const enum peer_trouble what = peer_trouble_of(&availability_view(me)->troubles, id);
     return what == PEER_SILENT || what == PEER_FULL || what == PEER_STALLED;
 }
 
@@ -177,7 +201,7 @@ static struct silent_voter observe(const struct healing *h, raft_id id, uint64_t
     const raft_id successor = successor_of(h->member, id);
     const bool waits = !successor || heal_is_stalled(h->member, successor);
     for (uint32_t i = 0; waits && i < RAFT_MEMBERS_MAX; i++) {
-        struct silent_voter v = h->replacement.voters[i];
+        struct silent_voter v = h->replacement->voters[i];
         if (v.id == id && v.successor == successor) {
             v.waited_us += passed_us;
             return v;
@@ -189,7 +213,7 @@ static struct silent_voter observe(const struct healing *h, raft_id id, uint64_t
 void spare_poll(struct healing *h, uint64_t now_us)
 {
     struct member *me = h->member;
-    struct replacement *r = &h->replacement;
+    struct replacement *r = h->replacement;
     const struct raft_configuration *c = raft_configuration_latest(replica_raft(me->replica));
     const uint64_t passed_us = now_us - r->polled_us;
     r->polled_us = now_us;

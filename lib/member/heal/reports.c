@@ -43,7 +43,8 @@ int heal_describe_task(const struct member *me, struct buf *out)
                    h->failure.text);
         return CAUSE_STATE_WITHOUT_SOURCE;
     }
-    buf_printf(out, "this node is repairing its %s: %s", heal_holds(me) ? "log" : "state", doing);
+    buf_printf(out, "this node is repairing its %s: %s",
+               member_state(me) == MEMBER_LOG_LOST ? "log" : "state", doing);
     return h->task != TASK_NONE && h->activity_cause != CAUSE_NONE ? h->activity_cause
                                                                    : CAUSE_REPAIRING;
 }
@@ -55,7 +56,7 @@ bool heal_is_unrepaired(const struct member *me)
 
 bool heal_has_halted_alone(const struct member *me)
 {
-    return me->replica && heal_is_unrepaired(me) &&
+    return member_has_replica(me) && heal_is_unrepaired(me) &&
            replica_membership(me->replica)->configuration.count == 1;
 }
 
@@ -81,7 +82,7 @@ void heal_describe(const struct member *me, struct problems *checks)
     const struct healing *h = me->healing;
     const uint64_t today = repair_record_today(&h->record, clock_wall_ms());
     char device[DAMAGED_DEVICE_BYTES];
-    if (me->replica && heal_state_is_damaged(me) && !heal_has_halted_alone(me)) {
+    if (member_has_replica(me) && heal_state_is_damaged(me) && !heal_has_halted_alone(me)) {
         const int prospect = findings_judge(me->healing).cause;
         const char *unrepaired =
             me->options.etcd ? UNREPAIRED "RAFTKV_HEAL=off" : UNREPAIRED "--heal off";
@@ -111,7 +112,7 @@ void heal_describe(const struct member *me, struct problems *checks)
 void heal_stats(const struct member *me, struct member_stats *out)
 {
     const struct healing *h = me->healing;
-    out->scrubbed_bytes = h->scrubbed_bytes;
+    out->scrubbed_bytes = scrubs_bytes(h->scrubs);
     out->repairs = h->record.repairs;
     out->repairs_today = repair_record_today(&h->record, clock_wall_ms());
     out->commit_conflict = heal_has_conflict(me);
@@ -119,6 +120,6 @@ void heal_stats(const struct member *me, struct member_stats *out)
     out->log_damaged = h->log_damaged_to > 0 || h->task == TASK_LOST_LOG;
     out->repairs_stopped = is_at_limit(me) || heal_replacements_stopped(me);
     out->replacements_today = replaced_today(h, nullptr);
-    out->repairing = heal_holds(me) || h->record.need == REPAIR_REPLACING || h->transfer.from ||
-                     (h->task == TASK_REPAIR && h->extent != EXTENT_USABLE);
+    out->repairing = member_state(me) == MEMBER_LOG_LOST || h->record.need == REPAIR_REPLACING ||
+                     h->transfer.from || (h->task == TASK_REPAIR && h->extent != EXTENT_USABLE);
 }

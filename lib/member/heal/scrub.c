@@ -6,10 +6,37 @@
  * the whole log, so the first pass over that comes later.
  */
 #include "lib/base/clock.h"
+#include "lib/base/mem.h"
 #include "lib/member/heal/heal_internal.h"
 #include "lib/store/sqlite/page_sum.h"
 
 enum { SCRUB_QUIET_US = 600000000 }; /* after the start, while the caches fill */
+
+struct scrub {
+    struct scrub_work work;
+    struct healing *healing;
+    bool busy, begun;
+    bool failing;             /* its next step cannot be read, which has been logged */
+    int64_t began_us, due_us; /* of the pass, and of its next step */
+    uint64_t generation;      /* of the state when the step was posted */
+};
+
+struct scrubs {
+    struct scrub state, log;
+    uint64_t bytes; /* read by both */
+};
+
+struct scrubs *scrubs_new(struct healing *h)
+{
+    struct scrubs *all = mem_zalloc(sizeof(*all));
+    all->state.healing = all->log.healing = h;
+    return all;
+}
+
+uint64_t scrubs_bytes(const struct scrubs *all)
+{
+    return all->bytes;
+}
 
 static int64_t interval_us(const struct healing *h)
 {
@@ -48,14 +75,14 @@ static void stepped(struct work *w)
     struct scrub *s = (struct scrub *)w;
     struct healing *h = s->healing;
     const uint64_t now_us = clock_now_us();
-    const bool of_log = s == &h->log_scrub;
+    const bool of_log = s == &h->scrubs->log;
     s->busy = false;
     if (h->stopped || s->work.code == ERR_AGAIN)
         return;
     note_failure(s, of_log ? "the log" : "the state");
     if (s->failing)
         return;
-    h->scrubbed_bytes += s->work.step.bytes;
+    h->scrubs->bytes += s->work.step.bytes;
     if (s->work.code != 0 && of_log) {
         heal_log_damaged(h->member, s->work.damage, s->work.err.text);
     } else if (s->work.code != 0 && s->generation == h->member->kv_generation) {
@@ -74,7 +101,7 @@ static void post_if_due(struct scrub *s, uint64_t now_us)
         return;
     s->work.work.done = stepped;
     s->generation = me->kv_generation;
-    if (s == &s->healing->state_scrub) {
+    if (s == &s->healing->scrubs->state) {
         s->busy = machine_post_scrub(me->machine, &s->work);
     } else {
         s->busy = true;
@@ -103,14 +130,14 @@ void scrub_poll(struct healing *h, uint64_t now_us)
     const int64_t ran_us = (int64_t)(now_us - h->member->started_us), half_us = interval_us(h) / 2;
     if (half_us == 0)
         return;
-    if (!h->state_scrub.begun && (ran_us >= half_us || ran_us >= SCRUB_QUIET_US))
-        begin_state(&h->state_scrub, now_us);
-    if (!h->log_scrub.begun && ran_us >= half_us) {
-        h->log_scrub.begun = true;
-        h->log_scrub.began_us = (int64_t)now_us;
+    if (!h->scrubs->state.begun && (ran_us >= half_us || ran_us >= SCRUB_QUIET_US))
+        begin_state(&h->scrubs->state, now_us);
+    if (!h->scrubs->log.begun && ran_us >= half_us) {
+        h->scrubs->log.begun = true;
+        h->scrubs->log.began_us = (int64_t)now_us;
     }
-    if (h->state_scrub.begun)
-        post_if_due(&h->state_scrub, now_us);
-    if (h->log_scrub.begun)
-        post_if_due(&h->log_scrub, now_us);
+    if (h->scrubs->state.begun)
+        post_if_due(&h->scrubs->state, now_us);
+    if (h->scrubs->log.begun)
+        post_if_due(&h->scrubs->log, now_us);
 }

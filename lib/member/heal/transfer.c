@@ -7,6 +7,7 @@
 #include <sys/param.h>
 
 #include "lib/base/cause.h"
+#include "lib/base/check.h"
 #include "lib/base/clock.h"
 #include "lib/base/prng.h"
 #include "lib/member/heal/heal_internal.h"
@@ -146,6 +147,15 @@ uint64_t heal_expendable_bytes(struct member *me, raft_id sender)
                    findings_judge(h).may_delete
                ? damaged_state_bytes(me->dir, me->kv_generation)
                : 0;
+}
+
+/* A diverged state, a hidden one and one with a commit conflict may be the only copy of acknowledged writes. */
+void heal_assert_expendable(const struct member *me, raft_id sender)
+{
+    const struct healing *h = me->healing;
+    ASSERT(h->record.need == REPAIR_DAMAGED && h->recorded && !h->hidden);
+    ASSERT(me->options.heal != MEMBER_HEAL_OFF && h->has_other_members);
+    ASSERT(is_source(h, sender) && h->transfer.is_snapshot);
 }
 
 /* ---- the attempts ---- */

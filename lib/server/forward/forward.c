@@ -7,6 +7,7 @@
 #include "lib/base/budget.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
+#include "lib/member/states.h"
 #include "lib/policy/forward_window.h"
 #include "lib/policy/forwarder.h"
 #include "lib/server/forward/bundles_internal.h"
@@ -51,7 +52,7 @@ static bool takes_back(struct forward *f, const struct api_response *response,
         return false;
     write_limits_forward_ends(s->write_limits, &f->write, &f->flight, response);
     return e && (e->code == ERR_NO_LEADER || e->code == ERR_SHUTTING_DOWN) &&
-           kv_write_may_repeat(&f->write, e) && member_replica(s->member) &&
+           kv_write_may_repeat(&f->write, e) && member_has_replica(s->member) &&
            write_limits_miss_leader(s->write_limits, clock_now_us()) &&
            write_queue_defer(s->write_queue, &f->write, false);
 }

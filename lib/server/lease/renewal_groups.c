@@ -1,6 +1,7 @@
 /* Renewals that share an entry of the log; see renewal_groups_internal.h. */
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
+#include "lib/member/states.h"
 #include "lib/server/lease/renewal_groups_internal.h"
 #include "lib/server/txn/write_queue_internal.h"
 
@@ -110,7 +111,7 @@ static void propose_all(void *groups)
 {
     struct renewal_groups *all = groups;
     struct group *g;
-    if (!member_replica(all->server->member))
+    if (!member_has_replica(all->server->member))
         renewal_groups_stop(all);
     while ((g = TAILQ_FIRST(&all->open)) != nullptr) {
         TAILQ_REMOVE(&all->open, g, link);

@@ -11,6 +11,7 @@
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
+#include "lib/member/states.h"
 #include "lib/policy/renewal_pace.h"
 #include "lib/server/lease/renewals_internal.h"
 
@@ -129,7 +130,7 @@ static void advance(struct renewals *r, struct renewal_ticket *t)
 
 static void send_paced(struct renewals *r)
 {
-    if (!member_replica(r->server->member))
+    if (!member_has_replica(r->server->member))
         renewals_stop(r);
     while (!TAILQ_EMPTY(&r->paced))
         advance(r, TAILQ_FIRST(&r->paced));
@@ -221,7 +222,7 @@ bool server_takes_renewal(const struct server *s, uint64_t connection)
 static void serve_ready(void *renewals)
 {
     struct renewals *r = renewals;
-    if (!member_replica(r->server->member))
+    if (!member_has_replica(r->server->member))
         renewals_stop(r);
     while (!TAILQ_EMPTY(&r->ready))
         advance(r, TAILQ_FIRST(&r->ready));

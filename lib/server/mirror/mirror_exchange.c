@@ -7,6 +7,7 @@
 
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
+#include "lib/member/states.h"
 #include "lib/net/transfer.h"
 #include "lib/net/url.h"
 #include "lib/server/mirror/mirror_internal.h"
@@ -225,7 +226,7 @@ static void answered(void *mover, const struct link_reply *answer)
     struct mirror_message reply;
     struct api_error e;
     m->asking = false;
-    if (m->term == 0 || !member_replica(m->server->member))
+    if (m->term == 0 || !member_has_replica(m->server->member))
         return;
     mover_wake(m, 0);
     /* A partner whose own requests arrive is not dead, so it may need long to read a page. */

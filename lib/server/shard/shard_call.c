@@ -2,6 +2,7 @@
  * user that it names. */
 #include "lib/base/cause.h"
 #include "lib/base/mem.h"
+#include "lib/member/states.h"
 #include "lib/server/shard/shard_internal.h"
 
 struct served {
@@ -15,7 +16,7 @@ static bool done(struct api_call *call, const struct api_response *response)
     struct served *c = (struct served *)call;
     const struct server *s = call->server;
     const struct member_address *leader =
-        member_replica(s->member) ? member_leader(s->member) : nullptr;
+        member_has_replica(s->member) ? member_leader(s->member) : nullptr;
     struct api_error e;
     struct buf body;
     buf_init(&body, SHARD_CALL_BYTES_MAX);

@@ -9,6 +9,7 @@
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
 #include "lib/kv/shard/shard_disable.h"
+#include "lib/member/states.h"
 #include "lib/net/transfer.h"
 #include "lib/server/shard/shard_internal.h"
 
@@ -338,7 +339,7 @@ static void answered(void *exchange, const struct link_reply *reply)
     p->asking = false;
     if (reply->code == ERR_TIMEOUT)
         p->slow_pages = expects_data(x);
-    if (h->term > 0 && member_replica(h->server->member)) {
+    if (h->term > 0 && member_has_replica(h->server->member)) {
         shards_wake(h, 0);
         if (link_served(reply, &e))
             take_reply(x, reply->body);

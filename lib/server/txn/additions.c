@@ -7,6 +7,7 @@
 #include "lib/base/mem.h"
 #include "lib/kv/lease/lease.h"
 #include "lib/kv/shard/shard_page.h"
+#include "lib/member/states.h"
 #include "lib/server/txn/additions_internal.h"
 
 /* A session may know a request in the next form, from an attempt before the upgrade or at a node of 0.5.0. */
@@ -68,7 +69,7 @@ static void refuse(struct server *s, struct adding *a, int code, const char *mes
 static bool begin_call(struct server *s, struct adding *a, api_finisher *ended)
 {
     const uint64_t now_us = clock_now_us();
-    if (!member_replica(s->member)) {
+    if (!member_has_replica(s->member)) {
         refuse(s, a, ERR_SHUTTING_DOWN, "this node is shutting down");
         return false;
     }

@@ -4,6 +4,7 @@
 #include "lib/kv/mirror/mirror.h"
 #include "lib/kv/txn/trial.h"
 #include "lib/member/availability.h"
+#include "lib/member/states.h"
 #include "lib/replica/delete_limit.h"
 #include "lib/replica/hand_over.h"
 #include "lib/replica/writes.h"
@@ -221,7 +222,7 @@ void write_limits_forward_ends(struct write_limits *l, const struct kv_write *w,
     if (w->class > WRITE_PLAIN)
         return;
     flow_window_end(&l->forwards[w->class], forward_rules(l, now_us), flight, served, now_us);
-    if (served && member_replica(l->server->member) && has_applied_awaited(l)) {
+    if (served && member_has_replica(l->server->member) && has_applied_awaited(l)) {
         l->awaited_version = response->index;
         l->awaited_us = now_us;
     }
@@ -241,7 +242,7 @@ static void measured(void *server, struct api_call *inner, struct api_response *
     struct measurement *m = (struct measurement *)inner;
     struct api_error e;
     s->write_limits->measuring = false;
-    if (read->error && member_replica(s->member)) {
+    if (read->error && member_has_replica(s->member)) {
         api_error_set(&e, read->error->code, OUTCOME_NOT_APPLIED, "%s", read->error->message);
         e.retryable = true;
         kv_write_failed(s, &m->write, &e);

@@ -5,6 +5,7 @@
 #include "lib/base/hash.h"
 #include "lib/base/mem.h"
 #include "lib/kv/txn/trial.h"
+#include "lib/member/states.h"
 #include "lib/policy/fair_queue.h"
 #include "lib/server/txn/write_queue_internal.h"
 
@@ -142,7 +143,7 @@ static void release_deferred(struct write_queue *q)
 
 void write_queue_turn(struct write_queue *q)
 {
-    if (!member_replica(q->server->member)) {
+    if (!member_has_replica(q->server->member)) {
         write_queue_stop(q);
         return;
     }
@@ -265,7 +266,7 @@ void write_queue_add(struct write_queue *q, const struct kv_write *w)
 bool write_queue_defer(struct write_queue *q, const struct kv_write *w, bool for_space)
 {
     const uint64_t retry_us = clock_now_us() + DEFER_US;
-    if (!member_replica(q->server->member) || retry_us > w->overdue_us)
+    if (!member_has_replica(q->server->member) || retry_us > w->overdue_us)
         return false;
     if (!has_class(q, CLASS_DEFERRED))
         q->retry_us = retry_us;
