@@ -393,11 +393,17 @@ static bool has_file(const struct node *n, const char *pattern)
     return has_one;
 }
 
+/* A running node has no raft.db for a moment while it rolls its log. */
+static bool has_log(const struct node *n)
+{
+    return has_file(n, "raft.db") || has_file(n, "raft.db-segment-*-next");
+}
+
 /* The operator may need any of the files for raftkv-check recover. */
 static void require_files(void)
 {
     EACH(n, world.clusters)
-        if ((facts[n - world.nodes].had_log && !has_file(n, "raft.db")) ||
+        if ((facts[n - world.nodes].had_log && !has_log(n)) ||
             (facts[n - world.nodes].had_state && !has_file(n, "kv.[0-9]*.db")))
             violated(PROMISE_HEALING, ALL_KEYS,
                      "%s has discarded its log or its state, although the cluster cannot heal",
@@ -407,7 +413,7 @@ static void require_files(void)
 bool healing_finish(struct client *prober)
 {
     EACH_NODE(n) {
-        facts[n - world.nodes].had_log = has_file(n, "raft.db");
+        facts[n - world.nodes].had_log = has_log(n);
         facts[n - world.nodes].had_state = has_file(n, "kv.[0-9]*.db");
         damage_of(n)->flushes_wrongly = false;
     }
