@@ -72,6 +72,8 @@ stand_in_systemctl() { # VERB [OPTION…] [UNIT]
     file=$(sed -n 's/^EnvironmentFile=-//p' "/opt/$unit.service")
     # shellcheck source=/dev/null
     [ ! -e "$file" ] || . "$file"
+    # shellcheck source=/dev/null
+    . <(grep -hsoP '^Environment=\K.*' "/etc/systemd/system/$unit.service.d"/*.conf)
     env -C "/var/lib/$user" HOME="/var/lib/$user" TMPDIR=/var/tmp setpriv --reuid "$user" --regid "$user" --init-groups \
         sh -c "exec $command" </dev/null >>"/var/log/$unit" 2>&1 &
     echo $! >"/var/$unit.pid"

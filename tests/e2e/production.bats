@@ -2,21 +2,11 @@
 # Runs the commands of raftkv-production(7), with each node at its own address.
 
 load helper
-
-setup() {
-    cd "$BATS_TEST_TMPDIR" || return
-    unshare --net --mount --pid --fork ip link add switch type bridge || skip "it needs root, and namespaces"
-}
+load machines
 
 examples() { # FIRST_HEADING LAST_HEADING: those from the first up to the last
     # shellcheck disable=SC2016 # the backticks are those of Markdown
     sed -n "/^##* $1\$/,/^##* $2\$/p" "$REPO/man/raftkv-production.7.md" | sed -n '/^```sh$/,/^```$/{ /^```/!p }'
-}
-
-on_machines() { # it reads the script, which ends at its first failure
-    { echo 'set -ex; touch raftkv_1_all.deb'; cat; } >script
-    timeout -k 10 $((12 * E2E_WAIT_SECONDS)) "$REPO/tests/e2e/machines.sh" script </dev/null 3>&- ||
-        fail_with "$(tail -n 15 machines/*/var/log/*)"
 }
 
 # bats test_tags=long
