@@ -135,6 +135,7 @@ part_chart = $(usual_programs) tests/etcd/run.sh --dropin --members 3 chart.sh
 part_firefox = $(call run_e2e,E2E_BROWSER=firefox $(call programs_in,$(BUILD),$(BUILD)),browser,$(JOBS),$(call tagged,browser))
 part_debian13 = tests/compat/debian13.sh $(BUILD)
 part_package = tests/deploy/package.sh $(BUILD)
+part_from-git = tests/deploy/from_git.sh
 # Together these run every test with each number of I/O threads, and under each sanitizer.
 e2e_share = $(shell printf '%s\n' $(e2e_files) | sed -n $(1)~$(2)p)
 part_e2e-release = $(call run_e2e,E2E_IO_THREADS=0 $(usual_programs),!long,$(E2E_JOBS))
@@ -149,7 +150,7 @@ $(foreach n,$(museum_shares),$(eval part_museum-$(n) = \
 
 all_parts := manual clang flags lint unit-san fuzz points power sim-long nodes-long conversions nodes-space nodes-healing nodes-archive \
 	nodes-narrow nodes-signals nodes-load nodes-clones nodes-formats nodes-san explore-long mirror-long hand-over shards-long moves histories odd e2e-release long kills memory join join-busy run-1 run-2 gray owners \
-	etcd etcd34 etcd35 etcd-testing dropin buckets drill chart firefox $(museum_shares:%=museum-%) debian13 package e2e-san-1 e2e-san-2 unit-tsan \
+	etcd etcd34 etcd35 etcd-testing dropin buckets drill chart firefox $(museum_shares:%=museum-%) debian13 package from-git e2e-san-1 e2e-san-2 unit-tsan \
 	e2e-tsan-1 e2e-tsan-2 e2e-tsan-3 soak
 test-all: export RAFTKV_FULL = 1
 test-all: export TMPDIR ?= /tmp

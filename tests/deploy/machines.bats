@@ -163,6 +163,15 @@ has_color() {
     assert_equal "$(on 1 'find /etc /usr -path "*raftkv*"')" ''
 }
 
+# The demo is not installed, because its data is the source tree. It starts its nodes with the script that is.
+@test "the demo runs with the package's programs, as a user without rights" {
+    install_on 1
+    cp -r "$ROOM/source" root1/srv
+    on 1 'ln -sf /usr/share/doc/raftkv/examples/cluster.sh source/examples; chmod -R a+rX source'
+    run -0 on 1 'setpriv --reuid nobody --regid nogroup --clear-groups env HOME=/nonexistent RAFTKV_BIN=/usr/bin source/examples/demo.sh'
+    assert_line --partial 'done, and cleaned up'
+}
+
 archive_on() { on "$1" "set -a; . /etc/raftkv/archive.env; raftkv-ctl archive $2"; }
 
 @test "the archiver: confined, restarted by an upgrade, and stopped before the node; a purge keeps its archive" {

@@ -69,7 +69,7 @@ unshare --net --mount --pid --fork --kill-child sh -ec 'ip link set lo up; mount
         etcdctl --dial-timeout 30s --command-timeout 30s put a b"' "$ROOM/etcd-image"
 
 # Machines have no way out, so they get beforehand what the package depends on.
-needed=systemd,dbus,curl,$(dpkg-deb -f "$ROOM"/raftkv_*.deb Depends | sed -E 's/ [(|][^,]*//g; s/ //g')
+needed=systemd,dbus,curl,jq,$(dpkg-deb -f "$ROOM"/raftkv_*.deb Depends | sed -E 's/ [(|][^,]*//g; s/ //g')
 MACHINE=$ROOM/machine-$(cksum <<<"$needed" | cut -d' ' -f1)
 debian "$MACHINE" --include="$needed"
 MACHINE=$MACHINE unshare --net --mount bats --tap tests/deploy/machines.bats
