@@ -1,10 +1,10 @@
 """Checks that the programs in BIN get the recorded results from the archives of earlier releases.
 
-usage: archive.py BIN [--make FOLDER [--log formats|effects]]
+usage: archive.py BIN [--make FOLDER [--log formats|effects|switch]]
 
 Each folder archive-N beside this script has an archive in objects.tar.gz, its keys in test.keys, and in results.jsonl
 each command with a line of its output. Later releases may add fields. With --make, BIN writes a new folder instead.
-It must then hold the programs of 0.5.0, because later releases write no entries in the formats below 6.
+The logs "formats" and "effects" need the programs of 0.5.0, because later releases write no entries below format 6.
 """
 
 import argparse
@@ -23,11 +23,11 @@ from pathlib import Path
 from typing import Any
 
 sys.dont_write_bytecode = True  # no __pycache__ is left here
-from make_data import BORDER, ETCD_PORTS, fill, fill_format_3, fill_format_6, format_of, put  # noqa: E402
+from make_data import (BORDER, ETCD_PORTS, LOGIN, fill, fill_format_3, fill_format_6, format_of,  # noqa: E402
+                       pass_lock_on, put, revoke_login)
 from make_killed import index_of, offer, write_across  # noqa: E402
-from nodes import PATIENCE_S, Node, ask, ending, environment, prepare, wait_for  # noqa: E402
+from nodes import DATA, PATIENCE_S, Node, ask, ending, environment, prepare, wait_for  # noqa: E402
 
-HERE = Path(__file__).resolve().parent
 Results = dict[str, list[Any]]
 
 
@@ -174,7 +174,33 @@ def write_effects(programs: Path, scratch: Path, keys: Path) -> Results:
     return results
 
 
-LOGS = {"formats": write_formats, "effects": write_effects}
+def write_switch(programs: Path, scratch: Path, keys: Path) -> Results:
+    """The log has the same kinds of entry in the formats 6 and 7, the switch, and a base in each format behind them."""
+    node = Node(programs, "n1", 21000, scratch / "n1")
+    ctl = Ctl(programs, scratch, keys, "--endpoints", node.url)
+    keys.write_text(f"# This key protects nothing but the archive beside it.\n{ctl('archive key')[0]['key']}\n")
+    with ending([node]):
+        node.start("--data-format", "6", "--etcd-port", str(node.port + ETCD_PORTS))
+        assert format_of(node) == 6
+        ctl.take_base()
+        with ctl.archiving("366d"):
+            assert node.ask("POST", "/users", LOGIN.replace('"user"', '"name"')).status == 201
+            revoke_login(node)
+            assert node.ask("DELETE", "/users/app").status == 200
+            pass_lock_on(node)
+            results = moment(ctl, node)
+        ctl.take_base()
+        with ctl.archiving("366d"):
+            ctl("upgrade --yes --data-format 7")
+            fill_format_3(node)
+            fill(node)
+            results |= moment(ctl, node)
+        ctl.take_base()
+    assert ctl("archive verify")[0]["compared"] >= 2
+    return results
+
+
+LOGS = {"formats": write_formats, "effects": write_effects, "switch": write_switch}
 
 
 def make(programs: Path, scratch: Path, folder: Path, log: str) -> None:
@@ -217,10 +243,10 @@ def main() -> None:
     options = parser.parse_args()
     programs = options.programs.resolve()
     if not options.make:
-        for folder in sorted(HERE.glob("archive-*")):
+        for folder in sorted(DATA.glob("archive-*")):
             check(programs, folder)
         return
-    if (HERE / options.make).exists():
+    if (DATA / options.make).exists():
         sys.exit(f"{options.make} exists; name another folder, because a released archive must stay")
     prepare()
     with tempfile.TemporaryDirectory(prefix="compat-") as scratch:
@@ -228,7 +254,7 @@ def main() -> None:
         made.mkdir()
         make(programs, Path(scratch), made, options.log)
         check(programs, made)
-        shutil.copytree(made, HERE / options.make)
+        shutil.copytree(made, DATA / options.make)
 
 
 if __name__ == "__main__":

@@ -27,9 +27,8 @@ from typing import Any
 sys.dont_write_bytecode = True  # no __pycache__ is left here
 from make_data import (BORDER, ETCD_PORTS, Row, comparable, fill, fill_format_3, format_of, leases_of,  # noqa: E402
                        put, save)
-from nodes import Member, Node, ask, ending, environment, prepare, wait_for  # noqa: E402
+from nodes import DATA, HERE, Member, Node, ask, ending, environment, prepare, wait_for  # noqa: E402
 
-HERE = Path(__file__).resolve().parent
 EVERYTHING = {"key": "AA==", "range_end": "AA=="}
 Made = tuple[list[Row], dict[str, Any]]  # for NAME.jsonl and NAME.json
 
@@ -178,6 +177,14 @@ def grant_as_reader(members: list[Member], data_format: int) -> None:
     assert grant.result().status == (200 if data_format >= 6 else 403), grant.result()
 
 
+def lock_out(member: Member) -> None:
+    """LOCKOUT_REFUSED: the log has an entry that would take the password of the only administrator."""
+    last = index_of(member, "last")
+    reply = member.ask("POST", "/users/root/password", '{"password": null}')
+    assert reply.status == 409, reply
+    wait_for("the refused entry", lambda: index_of(member, "last") > last, 5)
+
+
 def etcd_founded(members: list[Member], data_format: int) -> Made:
     first = members[0]
     for member in members:
@@ -193,6 +200,8 @@ def etcd_founded(members: list[Member], data_format: int) -> Made:
         member.token = member.login("root")
     revisions = etcd_fill(first)
     grant_as_reader(members, data_format)
+    if data_format >= 7:
+        lock_out(first)
     return etcd_made(first, revisions)
 
 
@@ -209,7 +218,7 @@ MAKERS: dict[str, tuple[Any, int]] = {"tails": (tails, 3), "mirror": (mirror, 2)
 
 
 def make(programs: Path, data_format: int, name: str, scratch: Path) -> None:
-    folder, (maker, count) = HERE / f"format-{data_format}", MAKERS[name]
+    folder, (maker, count) = DATA / f"format-{data_format}", MAKERS[name]
     if (folder / f"{name}.json").exists():
         sys.exit(f"{folder.name}/{name} exists, and released data must stay")
     nodes = [Member(programs, f"m{n}", 23791 + n, scratch / f"m{n}") if name.startswith("etcd") else

@@ -18,8 +18,8 @@ import tree  # noqa: E402
 PROGRAMS = (".bats", ".bash", ".sh", ".py", ".c", ".go")
 # These are no tests: they measure, run or check the tests, or make their data.
 NOT_TESTS = """tests/measure tests/mutants tests/lint tests/runner tests/cov.sh tests/deps.sh tests/files.sh
-    tests/loaded.sh tests/compat/make_data.py tests/etcd/compression.sh tests/etcd/cost.sh
-    tests/museum/fresh.sh""".split()
+    tests/loaded.sh tests/compat/make_data.py tests/compat/record.sh tests/etcd/compression.sh
+    tests/etcd/cost.sh tests/museum/fresh.sh""".split()
 # The Makefile finds these by wildcard, for `make tools`, `make fuzz` and `make museum`.
 BY_WILDCARD = re.compile(r"tests/((support|tools|library)/[^/]+\.c|fuzz/((fuzz_|seeds)\w*\.c|run\.sh)|museum/run\.sh)")
 TAGS = {"file": {"quick"}, "test": {"quick", "full", "long", "timed", "browser"}}
