@@ -128,9 +128,5 @@ int api_empty_request_decode(struct slice body, struct err *err);
 int json_flat_object(struct slice body,
                      int (*each)(void *, const char *name, const char *text, struct err *err),
                      void *argument, struct err *err);
-/* Appends `text` quoted and escaped; it must be UTF-8. */
-int json_quote(struct slice text, struct buf *out);
-/* Appends "name":"text" if the bytes are UTF-8, and "name_base64":"…" otherwise. */
-int json_bytes_member(const char *name, struct slice bytes, struct buf *out);
 
 #endif

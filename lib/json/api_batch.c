@@ -257,7 +257,7 @@ static bool doubled_key(struct batch *b, struct slice key)
 {
     struct buf shown;
     buf_init(&shown, 3 * LIMIT_KEY_BYTES * 2 + 64);
-    json_bytes_member("key", key, &shown);
+    json_append(&shown, "key", json_bytes(key));
     fail(b, ERR_BAD_REQUEST, "%.200s appears in the batch more than once",
          (const char *)shown.data);
     buf_release(&shown);

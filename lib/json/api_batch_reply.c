@@ -2,38 +2,20 @@
 #include "lib/json/api.h"
 #include "lib/json/json_internal.h"
 
-static int put_deleted(struct buf *out, struct slice key, bool deleted, bool first)
-{
-    int code = buf_append_str(out, first ? "{" : ",{");
-    if (code == 0)
-        code = json_bytes_member("key", key, out);
-    if (code == 0)
-        code = json_put_bool_after(out, ",\"deleted\":", deleted);
-    return code < 0 ? code : buf_append_byte(out, '}');
-}
-
 int api_batch_reply_encode(struct slice writes, const struct apply_result *result, struct buf *out)
 {
-    struct command_write w;
+    struct json_writer *w = API_JSON_TO(out);
+    struct command_write write;
     uint64_t puts = 0;
-    for (struct slice rest = writes; command_write_next(&rest, &w);)
-        puts += w.op == COMMAND_PUT;
-    int code = json_put_u64_after(out, "{\"version\":", result->version);
-    if (code == 0)
-        code = json_put_u64_after(out, ",\"timestamp\":", result->timestamp_ms);
-    if (code == 0)
-        code = json_put_u64_after(out, ",\"puts\":", puts);
-    if (code == 0)
-        code = buf_append_str(out, ",\"deletes\":[");
-    bool first = true;
-    struct slice rest = writes;
-    for (uint32_t i = 0; code == 0 && command_write_next(&rest, &w); i++) {
-        if (w.op != COMMAND_DELETE)
-            continue;
-        code = put_deleted(out, w.key, batch_existed(result->batch_existed, i), first);
-        first = false;
-    }
-    return code < 0 ? code : buf_append_str(out, "]}");
+    for (struct slice rest = writes; command_write_next(&rest, &write);)
+        puts += write.op == COMMAND_PUT;
+    json_begin(w, "version", result->version, "timestamp", result->timestamp_ms, "puts", puts,
+               "deletes", JSON_OPEN_ARRAY);
+    for (uint32_t i = 0; command_write_next(&writes, &write); i++)
+        if (write.op == COMMAND_DELETE)
+            json_write_object(w, "key", json_bytes(write.key), "deleted",
+                              batch_existed(result->batch_existed, i));
+    return json_finish(w);
 }
 
 int api_batch_reply_decode(struct slice body, struct api_batch_reply *reply, struct err *err)

@@ -2,39 +2,31 @@
 #include "lib/json/api.h"
 #include "lib/json/json_internal.h"
 
-enum { MEMBER_OVERHEAD_BYTES = 32 };
+enum { FIELD_OVERHEAD_BYTES = 33 };
 
 /* Escapes can make text six times as long, so base64 is used where they would more than double it. */
-static int put_bytes(const char *name, struct slice bytes, struct buf *out)
+static void put_bytes(struct json_writer *w, const char *name, struct slice bytes)
 {
-    size_t start = out->len;
-    if (json_bytes_member(name, bytes, out) == 0 &&
-        out->len - start <= 2 * bytes.len + MEMBER_OVERHEAD_BYTES)
-        return 0;
-    out->len = start;
-    int code = buf_printf(out, "\"%s_base64\":", name);
-    return code ? code : json_put_base64(out, bytes);
-}
-
-static int put_write(const struct command_write *w, struct buf *out)
-{
-    bool put = w->op == COMMAND_PUT;
-    int code = buf_append_str(out, put ? "{\"op\":\"put\"," : "{\"op\":\"delete\",");
-    code = code ? code : put_bytes("key", w->key, out);
-    if (put) {
-        code = code ? code : buf_append_byte(out, ',');
-        code = code ? code : put_bytes("value", w->value, out);
-    }
-    return code ? code : buf_append_byte(out, '}');
+    const struct json_writer before = *w;
+    const size_t start = w->out->len;
+    if (json_fields(w, name, json_bytes(bytes)) == 0 &&
+        w->out->len - start <= 2 * bytes.len + FIELD_OVERHEAD_BYTES)
+        return;
+    *w = before;
+    w->out->len = start;
+    json_fields(w, JSON_FORMAT("%s_base64", name), json_base64(bytes));
 }
 
 int api_batch_encode(struct slice writes, struct buf *out)
 {
-    struct command_write w;
-    int code = buf_append_str(out, "{\"ops\":[");
-    for (bool first = true; code == 0 && command_write_next(&writes, &w); first = false) {
-        code = first ? 0 : buf_append_byte(out, ',');
-        code = code ? code : put_write(&w, out);
+    struct json_writer *w = API_JSON_TO(out);
+    json_begin(w, "ops", JSON_OPEN_ARRAY);
+    for (struct command_write write; command_write_next(&writes, &write);) {
+        json_begin(w, "op", write.op == COMMAND_PUT ? "put" : "delete");
+        put_bytes(w, "key", write.key);
+        if (write.op == COMMAND_PUT)
+            put_bytes(w, "value", write.value);
+        json_end(w);
     }
-    return code ? code : buf_append_str(out, "]}");
+    return json_finish(w);
 }

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "lib/json/api.h"
+#include "lib/json/api_write.h"
 #include "lib/json/json_internal.h"
 
 static const char *const outcomes[] = {
@@ -28,53 +29,41 @@ static int public_code(int code)
     }
 }
 
-static int put_found(const struct api_error *e, struct buf *out)
+void api_error_fields(struct json_writer *w, const struct api_error *e)
 {
-    int code = buf_append_str(out, ",\"found\":[");
-    for (size_t i = 0; code == 0 && i < e->found_count; i++) {
-        const struct api_found *f = &e->found[i];
-        code = buf_append_str(out, i == 0 ? "{" : ",{");
-        code = code ? code : json_bytes_member("key", f->key, out);
-        code = code ? code : json_put_u64_after(out, ",\"version\":", f->version);
-        code = code ? code : json_put_bool_after(out, ",\"held\":", f->held);
-        code = code ? code : buf_append_str(out, f->fence ? ",\"fence\":true}" : "}");
+    json_fields(w, "error", JSON_OPEN_OBJECT, "code", err_name(public_code(e->code)), "message",
+                e->message, "outcome", JSON_IF(e->outcome != OUTCOME_NONE, outcomes[e->outcome]),
+                "retryable", e->retryable, "version", JSON_IF(e->has_version, e->version));
+    if (e->owner) {
+        json_fields(w, "owner", JSON_OPEN_OBJECT);
+        api_range_fields(w, (struct key_range){e->owner->start, e->owner->end});
+        json_fields(w, "cluster", e->owner->cluster, "epoch", e->owner->epoch, "urls",
+                    json_split(e->owner->urls));
+        json_end(w);
     }
-    return code < 0 ? code : buf_append_byte(out, ']');
+    if (e->has_limit)
+        json_fields(w, "limit", e->limit, "actual", e->actual);
+    json_fields(w, "retry_after_ms", JSON_IF_NONZERO(e->retry_after_ms), "configuration_index",
+                JSON_IF(e->has_configuration_index, e->configuration_index), "oldest",
+                JSON_IF(e->has_oldest, e->oldest), "primary",
+                JSON_IF(e->primary, json_split(slice_str(e->primary))));
+    if (e->found_count > 0) {
+        json_fields(w, "found", JSON_OPEN_ARRAY);
+        for (const struct api_found *f = e->found; f < e->found + e->found_count; f++)
+            json_write_object(w, "key", json_bytes(f->key), "version", f->version, "held", f->held,
+                              "fence", JSON_IF_TRUE(f->fence));
+        json_end(w);
+    }
+    json_fields(w, "results_gone", JSON_IF_TRUE(e->results_gone));
+    json_end(w);
 }
 
 int api_error_encode(const struct api_error *e, struct buf *out)
 {
-    int code = json_put_text_after(out, "{\"error\":{\"code\":", err_name(public_code(e->code)));
-    if (code == 0)
-        code = json_put_text_after(out, ",\"message\":", e->message);
-    if (code == 0 && e->outcome != OUTCOME_NONE)
-        code = json_put_text_after(out, ",\"outcome\":", outcomes[e->outcome]);
-    if (code == 0)
-        code = json_put_bool_after(out, ",\"retryable\":", e->retryable);
-    if (code == 0 && e->has_version)
-        code = json_put_u64_after(out, ",\"version\":", e->version);
-    if (code == 0 && e->owner) {
-        code = buf_append_str(out, ",\"owner\":");
-        code = code ? code : json_put_owner(out, e->owner);
-    }
-    if (code == 0 && e->has_limit) {
-        code = json_put_u64_after(out, ",\"limit\":", e->limit);
-        if (code == 0)
-            code = json_put_u64_after(out, ",\"actual\":", e->actual);
-    }
-    if (code == 0 && e->retry_after_ms > 0)
-        code = json_put_u64_after(out, ",\"retry_after_ms\":", e->retry_after_ms);
-    if (code == 0 && e->has_configuration_index)
-        code = json_put_u64_after(out, ",\"configuration_index\":", e->configuration_index);
-    if (code == 0 && e->has_oldest)
-        code = json_put_u64_after(out, ",\"oldest\":", e->oldest);
-    if (code == 0 && e->primary)
-        code = json_put_urls_after(out, ",\"primary\":", slice_str(e->primary));
-    if (code == 0 && e->found_count > 0)
-        code = put_found(e, out);
-    if (code == 0 && e->results_gone)
-        code = buf_append_str(out, ",\"results_gone\":true");
-    return code < 0 ? code : buf_append_str(out, "}}");
+    struct json_writer *w = API_JSON_TO(out);
+    json_write(w, JSON_OPEN_OBJECT);
+    api_error_fields(w, e);
+    return json_end(w);
 }
 
 static void read_error(struct json_reader *r, struct api_error *e)

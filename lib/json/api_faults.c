@@ -8,6 +8,7 @@
 
 #include "lib/base/check.h"
 #include "lib/base/opt.h"
+#include "lib/json/api_write.h"
 #include "lib/json/json_internal.h"
 #include "lib/kv/command.h"
 #include "lib/kv/mirror/mirror.h"
@@ -327,58 +328,43 @@ int api_faults_decode(struct slice body, struct api_fault *faults, size_t *count
 
 /* ---- writing ---- */
 
-static int put_i64(struct buf *out, int64_t v)
-{
-    return buf_printf(out, "%" PRId64, v);
-}
-
-/* Appends one field, as ,"name":value in JSON or as " name=value" in text. */
-static int put_field(struct buf *out, const struct api_fault *f, int field, bool json)
+/* Returns the value of a field that is a word or a name, and NULL for a number. */
+static const char *text_of(const struct api_fault *f, int field)
 {
     const char *const *words = fields[field].words;
-    const char *text = field == API_FAULT_PEER ? f->peer : words ? words[f->value[field]] : nullptr;
-    int code = buf_printf(out, json ? ",\"%s\":" : " %s=", fields[field].name);
-    if (code < 0)
-        return code;
-    if (!text)
-        return put_i64(out, f->value[field]);
-    return json ? json_put_text(out, text) : buf_append_str(out, text);
+    return field == API_FAULT_PEER ? f->peer : words ? words[f->value[field]] : nullptr;
 }
 
-static int put_fields(struct buf *out, const struct api_fault *f, bool json)
+int api_fault_write(struct json_writer *w, const struct api_fault *f)
 {
-    int code = 0;
-    for (int i = 0; code == 0 && i < API_FAULT_FIELDS; i++) {
+    json_begin(w, "id", JSON_IF_NONZERO(f->id), "kind", kinds[f->kind].name);
+    for (int i = 0; i < API_FAULT_FIELDS; i++)
         if (f->given & 1U << i)
-            code = put_field(out, f, i, json);
-    }
-    return code;
+            json_fields(w, fields[i].name,
+                        text_of(f, i) ? JSON_VALUE(text_of(f, i)) : JSON_VALUE(f->value[i]));
+    return json_end(w);
 }
 
 int api_fault_encode(const struct api_fault *f, struct buf *out)
 {
-    int code = f->id ? json_put_u64_after(out, "{\"id\":", f->id) : 0;
-    if (code == 0)
-        code = json_put_text_after(out, f->id ? ",\"kind\":" : "{\"kind\":", kinds[f->kind].name);
-    if (code == 0)
-        code = put_fields(out, f, true);
-    return code < 0 ? code : buf_append_byte(out, '}');
+    return api_fault_write(JSON_TO(out), f);
 }
 
 int api_faults_encode(const struct api_fault *faults, size_t count, struct buf *out)
 {
-    int code = buf_append_str(out, "{\"faults\":[");
-    for (size_t i = 0; code == 0 && i < count; i++) {
-        if (i > 0)
-            code = buf_append_byte(out, ',');
-        if (code == 0)
-            code = api_fault_encode(&faults[i], out);
-    }
-    return code < 0 ? code : buf_append_str(out, "]}");
+    struct json_writer *w = JSON_TO(out);
+    json_begin(w, "faults", JSON_OPEN_ARRAY);
+    for (size_t i = 0; i < count; i++)
+        api_fault_write(w, &faults[i]);
+    return json_finish(w);
 }
 
 int api_fault_text(const struct api_fault *f, struct buf *out)
 {
     int code = buf_append_str(out, kinds[f->kind].name);
-    return code < 0 ? code : put_fields(out, f, false);
+    for (int i = 0; code == 0 && i < API_FAULT_FIELDS; i++)
+        if (f->given & 1U << i)
+            code = text_of(f, i) ? buf_printf(out, " %s=%s", fields[i].name, text_of(f, i))
+                                 : buf_printf(out, " %s=%" PRId64, fields[i].name, f->value[i]);
+    return code;
 }

@@ -47,35 +47,31 @@ int api_index_decode(struct slice body, struct index_definition *definition, str
 
 int api_index_created_encode(kv_version version, bool created, struct buf *out)
 {
-    int code = json_put_u64_after(out, "{\"version\":", version);
-    code = code ? code : json_put_bool_after(out, ",\"created\":", created);
-    return code ? code : buf_append_byte(out, '}');
+    return json_write_object(API_JSON_TO(out), "version", version, "created", created);
+}
+
+static int put_index(struct json_writer *w, const struct index *index)
+{
+    const struct index_definition *d = &index->definition;
+    return json_write_object(w, "name", d->name, "id", json_decimal(index->id), "prefix",
+                             json_bytes(d->prefix), "path", d->path, "type",
+                             index_type_names[d->type], "state", index_state_names[index->state],
+                             "done", index->done, "truncated", index->truncated);
 }
 
 int api_index_encode(const struct index *index, struct buf *out)
 {
-    const struct index_definition *d = &index->definition;
-    int code = buf_append_str(out, "{\"name\":");
-    code = code ? code : json_quote(d->name, out);
-    code = code ? code : buf_printf(out, ",\"id\":\"%" PRIu64 "\",", index->id);
-    code = code ? code : json_bytes_member("prefix", d->prefix, out);
-    code = code ? code : buf_append_str(out, ",\"path\":");
-    code = code ? code : json_quote(d->path, out);
-    code = code ? code : json_put_text_after(out, ",\"type\":", index_type_names[d->type]);
-    code = code ? code : json_put_text_after(out, ",\"state\":", index_state_names[index->state]);
-    code = code ? code : json_put_u64_after(out, ",\"done\":", index->done);
-    code = code ? code : json_put_u64_after(out, ",\"truncated\":", index->truncated);
-    return code ? code : buf_append_byte(out, '}');
+    return put_index(API_JSON_TO(out), index);
 }
 
 int api_index_list_encode(const struct index *list, size_t count, kv_version version,
                           struct buf *out)
 {
-    int code = buf_append_str(out, "{\"indexes\":[");
-    for (size_t i = 0; code == 0 && i < count; i++) {
-        code = i == 0 ? 0 : buf_append_byte(out, ',');
-        code = code ? code : api_index_encode(&list[i], out);
-    }
-    code = code ? code : json_put_u64_after(out, "],\"index\":", version);
-    return code ? code : buf_append_byte(out, '}');
+    struct json_writer *w = API_JSON_TO(out);
+    json_begin(w, "indexes", JSON_OPEN_ARRAY);
+    for (size_t i = 0; i < count; i++)
+        put_index(w, &list[i]);
+    json_end(w);
+    json_fields(w, "index", version);
+    return json_end(w);
 }

@@ -1,102 +1,62 @@
 /* Items and scan pages: the responses to reads and writes of keys. client_items.c decodes them. */
 #include "lib/base/opt.h"
 #include "lib/json/api.h"
+#include "lib/json/api_write.h"
 #include "lib/json/json_internal.h"
 
 /* ---- writing, without jansson because this is a hot path ---- */
 
-int json_put_lease_after(struct buf *out, const char *lead, uint64_t id)
+void api_item_fields(struct json_writer *w, const struct row *row, bool with_value)
 {
-    char digits[DECIMAL_BYTES];
-    decimal(id, digits);
-    return json_put_text_after(out, lead, digits);
+    json_fields(w, "key", json_bytes(row->key), "value",
+                JSON_IF(with_value, json_bytes(row->value)), "version", row->version, "timestamp",
+                row->timestamp_ms, "created", JSON_IF_NONZERO(row->created), "writes",
+                JSON_IF_NONZERO(row->writes), "lease",
+                JSON_IF(row->lease, json_decimal(row->lease)));
 }
 
-int json_put_item_fields(struct buf *out, const struct row *row, bool with_value)
+static int put_item(struct json_writer *w, const struct row *row, bool with_value)
 {
-    int code = json_bytes_member("key", row->key, out);
-    if (code == 0 && with_value) {
-        code = buf_append_byte(out, ',');
-        if (code == 0)
-            code = json_bytes_member("value", row->value, out);
-    }
-    if (code == 0)
-        code = json_put_u64_after(out, ",\"version\":", row->version);
-    if (code == 0)
-        code = json_put_u64_after(out, ",\"timestamp\":", row->timestamp_ms);
-    if (code == 0 && row->created != 0)
-        code = json_put_u64_after(out, ",\"created\":", row->created);
-    if (code == 0 && row->writes != 0)
-        code = json_put_u64_after(out, ",\"writes\":", row->writes);
-    if (code == 0 && row->lease != 0)
-        code = json_put_lease_after(out, ",\"lease\":", row->lease);
-    return code;
-}
-
-static int put_item(struct buf *out, const struct row *row, bool with_value)
-{
-    int code = buf_append_byte(out, '{');
-    if (code == 0)
-        code = json_put_item_fields(out, row, with_value);
-    return code < 0 ? code : buf_append_byte(out, '}');
+    json_write(w, JSON_OPEN_OBJECT);
+    api_item_fields(w, row, with_value);
+    return json_end(w);
 }
 
 int api_item_encode(const struct row *row, bool with_value, struct buf *out)
 {
-    return put_item(out, row, with_value);
+    return put_item(API_JSON_TO(out), row, with_value);
 }
 
 int api_deleted_encode(struct slice key, bool deleted, uint64_t version, struct buf *out)
 {
-    int code = buf_append_byte(out, '{');
-    if (code == 0)
-        code = json_bytes_member("key", key, out);
-    if (code == 0)
-        code = json_put_bool_after(out, ",\"deleted\":", deleted);
-    if (code == 0)
-        code = json_put_u64_after(out, ",\"version\":", version);
-    return code < 0 ? code : buf_append_byte(out, '}');
+    return json_write_object(API_JSON_TO(out), "key", json_bytes(key), "deleted", deleted,
+                             "version", version);
 }
 
 int api_page_begin(struct buf *out)
 {
-    return buf_append_str(out, "{\"items\":[");
+    return json_begin(JSON_TO(out), "items", JSON_OPEN_ARRAY);
 }
 
 int api_page_row(struct buf *out, const struct row *row, bool keys_only, bool first)
 {
-    int code = first ? 0 : buf_append_byte(out, ',');
-    if (code < 0 || row->version > 0)
-        return code < 0 ? code : put_item(out, row, !keys_only);
-    code = buf_append_byte(out, '{');
-    code = code < 0 ? code : json_bytes_member("key", row->key, out);
-    return code < 0 ? code : buf_append_str(out, ",\"folder\":true}");
-}
-
-static int page_tail(const char *next, uint64_t index, struct buf *out)
-{
-    int code = buf_append_str(out, ",\"next\":");
-    if (code == 0)
-        code = next ? json_put_text(out, next) : buf_append_str(out, "null");
-    if (code == 0)
-        code = json_put_u64_after(out, ",\"index\":", index);
-    return code < 0 ? code : buf_append_byte(out, '}');
+    struct json_writer *w = JSON_TO(out, .exact = true, .follows = !first);
+    return row->version > 0 ? put_item(w, row, !keys_only)
+                            : json_write_object(w, "key", json_bytes(row->key), "folder", true);
 }
 
 int api_page_end(struct buf *out, const char *next, uint64_t index)
 {
-    int code = buf_append_byte(out, ']');
-    return code < 0 ? code : page_tail(next, index, out);
+    struct json_writer *w = json_resume(API_JSON_TO(out), "{[");
+    json_end(w);
+    json_fields(w, "next", next, "index", index);
+    return json_end(w);
 }
 
 int api_page_sum_encode(const struct api_page_sum *p, struct buf *out)
 {
-    int code = buf_append_str(out, "{\"digest\":");
-    if (code == 0)
-        code = json_put_hex128(out, p->digest);
-    if (code == 0)
-        code = json_put_u64_after(out, ",\"keys\":", p->keys);
-    return code < 0 ? code : page_tail(p->next, p->index, out);
+    return json_write_object(API_JSON_TO(out), "digest", p->digest, "keys", p->keys, "next",
+                             p->next, "index", p->index);
 }
 
 /* ---- reading ---- */

@@ -14,197 +14,75 @@ static const char *const phases[] = {"catching_up", "joint", "final", nullptr};
 
 /* ---- writing ---- */
 
-static int put_member(struct buf *out, const struct api_member *m)
+static void put_members(struct json_writer *w, const struct api_status *s)
 {
-    int code = json_put_text_after(out, "{\"name\":", m->name);
-    if (code == 0)
-        code = buf_append_str(out, ",\"id\":");
-    if (code == 0)
-        code = json_put_hex64(out, m->id);
-    if (code == 0)
-        code = json_put_text_after(out, ",\"url\":", m->url);
-    if (code == 0 && m->peer_url[0])
-        code = json_put_text_after(out, ",\"peer_url\":", m->peer_url);
-    if (code == 0 && m->zone[0])
-        code = json_put_text_after(out, ",\"zone\":", m->zone);
-    if (code == 0)
-        code = json_put_text_after(out, ",\"role\":", m->role);
-    if (code == 0)
-        code = json_put_text_after(out, ",\"state\":", m->state);
-    if (code == 0)
-        code = json_put_u64_after(out, ",\"match\":", m->match);
-    if (code == 0 && m->last_contact_ms < 0)
-        code = buf_append_str(out, ",\"last_contact_ms\":null");
-    else if (code == 0)
-        code = json_put_u64_after(out, ",\"last_contact_ms\":", (uint64_t)m->last_contact_ms);
-    if (code == 0)
-        code = json_put_bool_after(out, ",\"reachable\":", m->reachable);
-    return code < 0 ? code : buf_append_byte(out, '}');
+    json_fields(w, "members", JSON_OPEN_ARRAY);
+    for (const struct api_member *m = s->members; m < s->members + s->member_count; m++)
+        json_write_object(
+            w, "name", m->name, "id", json_hex64(m->id), "url", m->url, "peer_url",
+            JSON_IF(m->peer_url[0], m->peer_url), "zone", JSON_IF(m->zone[0], m->zone), "role",
+            m->role, "state", m->state, "match", m->match, "last_contact_ms",
+            JSON_OR_NULL(m->last_contact_ms >= 0, m->last_contact_ms), "reachable", m->reachable);
+    json_end(w);
 }
 
-static int put_members(struct buf *out, const struct api_status *s)
+static void put_change(struct json_writer *w, const struct api_change *c)
 {
-    int code = buf_append_str(out, "\"members\":[");
-    for (uint32_t i = 0; code == 0 && i < s->member_count; i++) {
-        if (i > 0)
-            code = buf_append_byte(out, ',');
-        if (code == 0)
-            code = put_member(out, &s->members[i]);
-    }
-    return code < 0 ? code : buf_append_byte(out, ']');
-}
-
-static int put_change(struct buf *out, const struct api_change *c)
-{
-    if (!c->kind)
-        return buf_append_str(out, ",\"change\":null");
-    int code = json_put_text_after(out, ",\"change\":{\"kind\":", c->kind);
-    if (code == 0)
-        code = json_put_text_after(out, ",\"phase\":", c->phase);
-    if (code == 0 && c->id) {
-        code = buf_append_str(out, ",\"id\":");
-        if (code == 0)
-            code = json_put_hex64(out, c->id);
-    }
-    return code < 0 ? code : buf_append_byte(out, '}');
-}
-
-static int put_leader(struct buf *out, const char *leader)
-{
-    if (!leader[0])
-        return buf_append_str(out, ",\"leader\":null");
-    return json_put_text_after(out, ",\"leader\":", leader);
+    json_fields(w, "change",
+                JSON_OR_NULL(c->kind, JSON_OBJECT_OF("kind", c->kind, "phase", c->phase, "id",
+                                                     JSON_IF(c->id, json_hex64(c->id)))));
 }
 
 int api_status_encode(const struct api_status *s, struct buf *out)
 {
-    int code = buf_append_str(out, "{\"cluster\":");
-    if (code == 0)
-        code = s->has_cluster ? json_put_hex128(out, s->cluster) : buf_append_str(out, "null");
-    if (code == 0)
-        code = put_leader(out, s->leader);
-    if (code == 0)
-        code = json_put_u64_after(out, ",\"term\":", s->term);
-    if (code == 0)
-        code = json_put_u64_after(out, ",\"index\":{\"commit\":", s->commit);
-    if (code == 0)
-        code = json_put_u64_after(out, ",\"applied\":", s->applied);
-    if (code == 0)
-        code = json_put_u64_after(out, "},\"fault_tolerance\":",
-                                  s->fault_tolerance > 0 ? (uint64_t)s->fault_tolerance : 0);
-    if (code == 0 && s->format > 0)
-        code = json_put_u64_after(out, ",\"format\":", s->format);
-    if (code == 0 && s->preferred_zone[0])
-        code = json_put_text_after(out, ",\"preferred_zone\":", s->preferred_zone);
-    if (code == 0)
-        code = buf_append_byte(out, ',');
-    if (code == 0)
-        code = put_members(out, s);
-    if (code == 0)
-        code = put_change(out, &s->change);
-    return code < 0 ? code : buf_append_byte(out, '}');
+    struct json_writer *w = API_JSON_TO(out);
+    json_begin(w, "cluster", JSON_OR_NULL(s->has_cluster, s->cluster), "leader",
+               JSON_OR_NULL(s->leader[0], s->leader), "term", s->term, "index",
+               JSON_OBJECT_OF("commit", s->commit, "applied", s->applied), "fault_tolerance",
+               s->fault_tolerance > 0 ? (uint64_t)s->fault_tolerance : 0, "format",
+               JSON_IF_NONZERO(s->format), "preferred_zone",
+               JSON_IF(s->preferred_zone[0], s->preferred_zone));
+    put_members(w, s);
+    put_change(w, &s->change);
+    return json_end(w);
 }
 
 int api_members_encode(const struct api_status *s, struct buf *out)
 {
-    int code = buf_append_byte(out, '{');
-    if (code == 0)
-        code = put_members(out, s);
-    if (code == 0)
-        code = json_put_u64_after(out, ",\"configuration_index\":", s->configuration_index);
-    if (code == 0)
-        code = put_change(out, &s->change);
-    return code < 0 ? code : buf_append_byte(out, '}');
-}
-
-static int put_node_index(struct buf *out, const struct api_node *n)
-{
-    int code = json_put_u64_after(out, ",\"index\":{\"last\":", n->last);
-    if (code == 0)
-        code = json_put_u64_after(out, ",\"commit\":", n->commit);
-    if (code == 0)
-        code = json_put_u64_after(out, ",\"applied\":", n->applied);
-    if (code == 0)
-        code = json_put_u64_after(out, ",\"snapshot\":", n->snapshot);
-    if (code == 0)
-        code = json_put_u64_after(out, ",\"first\":", n->first);
-    if (code == 0)
-        code = json_put_u64_after(out, "},\"digest\":{\"index\":", n->digest_index);
-    if (code == 0)
-        code = buf_append_str(out, ",\"value\":");
-    if (code == 0)
-        code = json_put_hex128(out, n->digest);
-    if (code == 0)
-        code = buf_append_str(out, ",\"sessions\":");
-    if (code == 0)
-        code = json_put_hex128(out, n->sessions_digest);
-    return code < 0 ? code : buf_append_byte(out, '}');
-}
-
-static int put_node_storage(struct buf *out, const struct api_node *n)
-{
-    int code = json_put_u64_after(out, ",\"storage\":{\"log_bytes\":", n->log_bytes);
-    if (code == 0)
-        code = json_put_u64_after(out, ",\"kv_bytes\":", n->kv_bytes);
-    if (code == 0)
-        code = json_put_u64_after(out, ",\"wal_bytes\":", n->wal_bytes);
-    if (code == 0)
-        code = json_put_u64_after(out, ",\"disk_free\":", n->disk_free);
-    if (code == 0)
-        code = json_put_u64_after(out, ",\"log_entries\":", n->log_entries);
-    if (code == 0)
-        code = json_put_u64_after(out, ",\"keys\":", n->keys);
-    return code < 0 ? code : buf_append_byte(out, '}');
-}
-
-static int put_node_setup(struct buf *out, const struct api_setup *s)
-{
-    int code = json_put_u64_after(out, ",\"setup\":{\"time_ms\":", s->time_ms);
-    code = code ? code : buf_append_str(out, ",\"trust\":");
-    code = code ? code : json_put_hex64(out, s->trust);
-    code = code ? code : json_put_bool_after(out, ",\"replaces_etcd\":", s->replaces_etcd);
-    code = code ? code : json_put_bool_after(out, ",\"bootstraps\":", s->bootstraps);
-    code = code ? code : json_put_bool_after(out, ",\"insecure\":", s->insecure);
-    code = code ? code : json_put_bool_after(out, ",\"expects_archive\":", s->expects_archive);
-    code = code ? code : json_put_bool_after(out, ",\"archived\":", s->archived);
-    code = code ? code : json_put_bool_after(out, ",\"scraped\":", s->scraped);
-    return code ? code : buf_append_byte(out, '}');
+    struct json_writer *w = API_JSON_TO(out);
+    json_write(w, JSON_OPEN_OBJECT);
+    put_members(w, s);
+    json_fields(w, "configuration_index", s->configuration_index);
+    put_change(w, &s->change);
+    return json_end(w);
 }
 
 int api_node_encode(const struct api_node *n, struct buf *out)
 {
-    int code = json_put_text_after(out, "{\"name\":", n->name);
-    if (code == 0)
-        code = buf_append_str(out, ",\"id\":");
-    if (code == 0)
-        code = json_put_hex64(out, n->id);
-    if (code == 0)
-        code = json_put_text_after(out, ",\"version\":", n->version);
-    if (code == 0)
-        code = json_put_text_after(out, ",\"state\":", n->state);
-    if (code == 0)
-        code = put_leader(out, n->leader);
-    if (code == 0)
-        code = json_put_u64_after(out, ",\"term\":", n->term);
-    if (code == 0)
-        code = json_put_bool_after(out, ",\"ready\":", n->ready);
-    if (code == 0 && n->damaged)
-        code = buf_append_str(out, ",\"damaged\":true");
-    if (code == 0 && n->diverged)
-        code = buf_append_str(out, ",\"diverged\":true");
-    if (code == 0)
-        code = json_put_bool_after(out, ",\"open_to_network\":", n->open_to_network);
-    if (code == 0)
-        code = json_put_u64_after(out, ",\"uptime_ms\":", n->uptime_ms);
-    if (code == 0 && n->election_timeout_ms > 0)
-        code = json_put_u64_after(out, ",\"election_timeout_ms\":", n->election_timeout_ms);
-    if (code == 0)
-        code = put_node_index(out, n);
-    if (code == 0)
-        code = put_node_storage(out, n);
-    if (code == 0 && n->setup.time_ms > 0)
-        code = put_node_setup(out, &n->setup);
-    return code < 0 ? code : buf_append_byte(out, '}');
+    const struct api_setup *s = &n->setup;
+    struct json_writer *w = API_JSON_TO(out);
+    json_begin(w, "name", n->name, "id", json_hex64(n->id), "version", n->version, "state",
+               n->state, "leader", JSON_OR_NULL(n->leader[0], n->leader), "term", n->term, "ready",
+               n->ready, "damaged", JSON_IF_TRUE(n->damaged), "diverged", JSON_IF_TRUE(n->diverged),
+               "open_to_network", n->open_to_network, "uptime_ms", n->uptime_ms,
+               "election_timeout_ms", JSON_IF_NONZERO(n->election_timeout_ms));
+    json_fields(w, "index",
+                JSON_OBJECT_OF("last", n->last, "commit", n->commit, "applied", n->applied,
+                               "snapshot", n->snapshot, "first", n->first));
+    json_fields(w, "digest",
+                JSON_OBJECT_OF("index", n->digest_index, "value", n->digest, "sessions",
+                               n->sessions_digest));
+    json_fields(w, "storage",
+                JSON_OBJECT_OF("log_bytes", n->log_bytes, "kv_bytes", n->kv_bytes, "wal_bytes",
+                               n->wal_bytes, "disk_free", n->disk_free, "log_entries",
+                               n->log_entries, "keys", n->keys));
+    if (s->time_ms > 0)
+        json_fields(w, "setup",
+                    JSON_OBJECT_OF("time_ms", s->time_ms, "trust", json_hex64(s->trust),
+                                   "replaces_etcd", s->replaces_etcd, "bootstraps", s->bootstraps,
+                                   "insecure", s->insecure, "expects_archive", s->expects_archive,
+                                   "archived", s->archived, "scraped", s->scraped));
+    return json_end(w);
 }
 
 /* ---- reading ---- */

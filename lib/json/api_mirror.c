@@ -8,91 +8,44 @@
 
 /* ---- writing ---- */
 
-int json_put_urls_after(struct buf *out, const char *lead, struct slice urls)
+static struct json_value cluster_or_null(struct digest id)
 {
-    int code = buf_printf(out, "%s[", lead);
-    for (size_t at = 0; code == 0 && at < urls.len;) {
-        const uint8_t *comma = memchr(urls.data + at, ',', urls.len - at);
-        size_t end = comma ? (size_t)(comma - urls.data) : urls.len;
-        code = at > 0 ? buf_append_byte(out, ',') : 0;
-        code = code ? code : json_quote(slice_of(urls.data + at, end - at), out);
-        at = end + 1;
-    }
-    return code ? code : buf_append_byte(out, ']');
-}
-
-static int put_null_after(struct buf *out, const char *lead)
-{
-    return buf_printf(out, "%snull", lead);
-}
-
-static int put_cluster_after(struct buf *out, const char *lead, struct digest id)
-{
-    if (digest_equal(id, (struct digest){}))
-        return put_null_after(out, lead);
-    int code = buf_append_str(out, lead);
-    return code ? code : json_put_hex128(out, id);
-}
-
-static int put_number_after(struct buf *out, const char *lead, bool known, uint64_t v)
-{
-    return known ? json_put_u64_after(out, lead, v) : put_null_after(out, lead);
-}
-
-static int put_text_after(struct buf *out, const char *lead, bool known, const char *text)
-{
-    return known ? json_put_text_after(out, lead, text) : put_null_after(out, lead);
+    return JSON_OR_NULL(!digest_equal(id, (struct digest){}), id);
 }
 
 int api_mirror_encode(const struct api_mirror *m, struct buf *out)
 {
     const struct mirror_side *side = &m->side;
-    const char *theirs = mirror_role_names[m->partner_role];
-    bool heard = m->partner_heard;
-    int code = json_put_text_after(out, "{\"role\":", mirror_role_names[side->role]);
-    code = code ? code : put_cluster_after(out, ",\"cluster\":", m->cluster);
-    code = code ? code : put_cluster_after(out, ",\"partner\":", side->partner);
-    code = code ? code : json_put_urls_after(out, ",\"urls\":", slice_str(m->urls));
-    code = code ? code : json_put_u64_after(out, ",\"epoch\":", side->epoch);
-    code = code ? code : json_put_u64_after(out, ",\"version\":", side->version);
-    code = code ? code : json_put_u64_after(out, ",\"copied\":", m->copied);
-    code = code ? code : put_number_after(out, ",\"parted\":", side->parted > 0, side->parted);
-    code = code ? code : put_text_after(out, ",\"partner_role\":", heard, theirs);
-    code = code ? code : put_number_after(out, ",\"partner_version\":", heard, m->partner_version);
-    code = code ? code : json_put_u64_after(out, ",\"silent_ms\":", m->silent_ms);
-    code = code ? code : json_put_u64_after(out, ",\"lag_ms\":", m->lag_ms);
-    code = code ? code : json_put_bool_after(out, ",\"lag_known\":", m->lag_known);
-    code = code ? code : json_put_bool_after(out, ",\"broken\":", m->broken);
-    code = code ? code : put_text_after(out, ",\"problem\":", m->problem[0] != '\0', m->problem);
-    return code ? code : buf_append_byte(out, '}');
+    const bool heard = m->partner_heard;
+    return json_write_object(
+        API_JSON_TO(out), "role", mirror_role_names[side->role], "cluster",
+        cluster_or_null(m->cluster), "partner", cluster_or_null(side->partner), "urls",
+        json_split(slice_str(m->urls)), "epoch", side->epoch, "version", side->version, "copied",
+        m->copied, "parted", JSON_OR_NULL(side->parted > 0, side->parted), "partner_role",
+        JSON_OR_NULL(heard, mirror_role_names[m->partner_role]), "partner_version",
+        JSON_OR_NULL(heard, m->partner_version), "silent_ms", m->silent_ms, "lag_ms", m->lag_ms,
+        "lag_known", m->lag_known, "broken", m->broken, "problem",
+        JSON_OR_NULL(m->problem[0], m->problem));
 }
 
 int api_mirror_partner_encode(const struct mirror_step *step, struct buf *out)
 {
-    int code = put_cluster_after(out, "{\"cluster\":", step->partner);
-    code = code ? code : json_put_urls_after(out, ",\"urls\":", step->urls);
-    code = code ? code : json_put_bool_after(out, ",\"fixed\":", step->fixed);
-    return code ? code : buf_append_byte(out, '}');
+    return json_write_object(API_JSON_TO(out), "cluster", cluster_or_null(step->partner), "urls",
+                             json_split(step->urls), "fixed", step->fixed);
 }
 
 int api_lost_begin(struct buf *out)
 {
-    return buf_append_str(out, "{\"events\":[");
-}
-
-int api_lost_event(struct buf *out, const struct event *event, bool first)
-{
-    int code = first ? 0 : buf_append_byte(out, ',');
-    return code ? code : api_watch_lost_event_encode(event, out);
+    return json_begin(JSON_TO(out), "events", JSON_OPEN_ARRAY);
 }
 
 int api_lost_end(const struct api_lost *page, struct buf *out)
 {
-    int code = json_put_u64_after(out, "],\"parted\":", page->parted);
-    code = code ? code : json_put_bool_after(out, ",\"complete\":", page->complete);
-    code = code ? code : json_put_bool_after(out, ",\"users_lost\":", page->users_lost);
-    code = code ? code : put_text_after(out, ",\"next\":", page->next != nullptr, page->next);
-    return code ? code : buf_append_byte(out, '}');
+    struct json_writer *w = json_resume(API_JSON_TO(out), "{[");
+    json_end(w);
+    json_fields(w, "parted", page->parted, "complete", page->complete, "users_lost",
+                page->users_lost, "next", page->next);
+    return json_end(w);
 }
 
 /* ---- reading ---- */
@@ -212,9 +165,7 @@ int api_mirror_partner_decode(struct slice body, struct mirror_step *step,
 
 int api_mirror_promotion_encode(kv_version above, struct buf *out)
 {
-    int code = above > 0 ? json_put_u64_after(out, "{\"above_version\":", above)
-                         : buf_append_byte(out, '{');
-    return code ? code : buf_append_byte(out, '}');
+    return json_write_object(API_JSON_TO(out), "above_version", JSON_IF_NONZERO(above));
 }
 
 int api_mirror_promotion_decode(struct slice body, kv_version *above, struct err *err)

@@ -5,14 +5,9 @@
 int api_member_request_encode(const struct api_member_request *r, bool with_auto_promote,
                               struct buf *out)
 {
-    int code = json_put_text_after(out, "{\"name\":", r->name);
-    if (code == 0)
-        code = json_put_text_after(out, ",\"url\":", r->url);
-    if (code == 0 && with_auto_promote)
-        code = json_put_bool_after(out, ",\"auto_promote\":", r->auto_promote);
-    if (code == 0 && r->if_silent)
-        code = buf_append_str(out, ",\"if_silent\":true");
-    return code < 0 ? code : buf_append_byte(out, '}');
+    return json_write_object(API_JSON_TO(out), "name", r->name, "url", r->url, "auto_promote",
+                             JSON_IF(with_auto_promote, r->auto_promote), "if_silent",
+                             JSON_IF_TRUE(r->if_silent));
 }
 
 int api_member_request_decode(struct slice body, bool with_auto_promote,
@@ -77,9 +72,7 @@ int api_leader_request_decode(struct slice body, struct api_leader_request *requ
 
 int api_prefer_request_encode(struct slice zone, struct buf *out)
 {
-    if (zone.len == 0)
-        return buf_append_str(out, "{\"zone\":null}");
-    return buf_printf(out, "{\"zone\":\"%.*s\"}", (int)zone.len, (const char *)zone.data);
+    return json_write_object(API_JSON_TO(out), "zone", JSON_OR_NULL(zone.len > 0, zone));
 }
 
 int api_prefer_request_decode(struct slice body, char zone[LIMIT_ZONE_BYTES + 1], struct err *err)

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "lib/json/api.h"
+#include "lib/json/api_write.h"
 #include "lib/json/json_internal.h"
 #include "lib/kv/shard/shard_adopt.h"
 
@@ -12,112 +13,67 @@ static const char *const roles[] = {"target", "source"};
 
 /* ---- writing ---- */
 
-static int put_id_after(struct buf *out, const char *lead, struct digest id)
+void api_range_fields(struct json_writer *w, struct key_range range)
 {
-    int code = buf_append_str(out, lead);
-    return code ? code : json_put_hex128(out, id);
+    json_fields(w, "start", json_bytes(range.low), "end",
+                JSON_IF(range.high.len > 0, json_bytes(range.high)));
 }
 
-/* An unbounded end is left out. */
-static int put_range(struct buf *out, struct key_range range)
+static void put_row(struct json_writer *w, const struct shard_map *map, const struct shard_row *row)
 {
-    int code = json_bytes_member("start", range.low, out);
-    if (code == 0 && range.high.len > 0) {
-        code = buf_append_byte(out, ',');
-        code = code ? code : json_bytes_member("end", range.high, out);
-    }
-    return code;
+    json_write(w, JSON_OPEN_OBJECT);
+    api_range_fields(w, shard_row_range(map, row));
+    json_fields(w, "owner", row->owner, "epoch", row->epoch);
+    if (!digest_equal(row->former, (struct digest){}))
+        json_fields(w, "former", row->former, "former_epoch", row->former_epoch);
+    json_end(w);
 }
 
-int json_put_owner(struct buf *out, const struct api_owner *owner)
-{
-    int code = buf_append_byte(out, '{');
-    code = code ? code : put_range(out, (struct key_range){owner->start, owner->end});
-    code = code ? code : put_id_after(out, ",\"cluster\":", owner->cluster);
-    code = code ? code : json_put_u64_after(out, ",\"epoch\":", owner->epoch);
-    code = code ? code : json_put_urls_after(out, ",\"urls\":", owner->urls);
-    return code ? code : buf_append_byte(out, '}');
-}
-
-static int put_row(struct buf *out, const struct shard_map *map, const struct shard_row *row)
-{
-    int code = buf_append_str(out, row == map->rows ? "{" : ",{");
-    code = code ? code : put_range(out, shard_row_range(map, row));
-    code = code ? code : put_id_after(out, ",\"owner\":", row->owner);
-    code = code ? code : json_put_u64_after(out, ",\"epoch\":", row->epoch);
-    if (code == 0 && !digest_equal(row->former, (struct digest){})) {
-        code = put_id_after(out, ",\"former\":", row->former);
-        code = code ? code : json_put_u64_after(out, ",\"former_epoch\":", row->former_epoch);
-    }
-    return code ? code : buf_append_byte(out, '}');
-}
-
-static int put_cluster(struct buf *out, const struct shard_cluster *c, bool first)
-{
-    int code = put_id_after(out, first ? "{\"id\":" : ",{\"id\":", c->id);
-    code = code ? code : json_put_urls_after(out, ",\"urls\":", slice_str(c->urls));
-    code = code ? code : json_put_u64_after(out, ",\"stamp\":", c->stamp);
-    return code ? code : buf_append_byte(out, '}');
-}
-
-static int put_move(struct buf *out, const struct api_shards *shards)
+static void put_move(struct json_writer *w, const struct api_shards *shards)
 {
     const struct shard_move *move = &shards->map->move;
-    int code = json_put_u64_after(out, ",\"move\":{\"id\":", move->id);
-    code = code ? code : json_put_text_after(out, ",\"role\":", roles[move->gives]);
-    code = code ? code : json_put_text_after(out, ",\"state\":", move_state_names[move->state]);
-    code =
-        code ? code : json_put_text_after(out, ",\"outcome\":", move_outcome_names[move->outcome]);
-    code = code ? code : put_id_after(out, ",\"partner\":", move->partner);
-    code = code ? code : buf_append_byte(out, ',');
-    code = code ? code : put_range(out, shard_move_range(move));
-    code = code ? code : json_put_bool_after(out, ",\"force\":", move->forced);
-    code = code ? code : json_put_u64_after(out, ",\"crossings\":", shards->crossings);
-    code = code ? code : json_put_u64_after(out, ",\"copied\":", shards->copied);
-    code = code ? code : json_put_bool_after(out, ",\"whole\":", shards->whole);
-    if (code == 0 && shards->trouble[0])
-        code = json_put_text_after(out, ",\"problem\":", shards->trouble);
-    return code ? code : buf_append_byte(out, '}');
+    json_fields(w, "move", JSON_OPEN_OBJECT, "id", move->id, "role", roles[move->gives], "state",
+                move_state_names[move->state], "outcome", move_outcome_names[move->outcome],
+                "partner", move->partner);
+    api_range_fields(w, shard_move_range(move));
+    json_fields(w, "force", move->forced, "crossings", shards->crossings, "copied", shards->copied,
+                "whole", shards->whole, "problem", JSON_IF(shards->trouble[0], shards->trouble));
+    json_end(w);
 }
 
 int api_shards_encode(const struct api_shards *shards, struct buf *out)
 {
     const struct shard_map *map = shards->map;
-    int code = put_id_after(out, "{\"store\":", map->store);
-    code = code ? code : put_id_after(out, ",\"cluster\":", map->self);
-    code = code ? code : json_put_u64_after(out, ",\"revision\":", map->revision);
-    code = code ? code : json_put_bool_after(out, ",\"detached\":", map->detached);
-    code = code ? code : json_put_u64_after(out, ",\"version\":", shards->version);
-    code = code ? code : json_put_u64_after(out, ",\"catalog\":", shards->catalog);
-    if (code == 0 && shards->adoption != ADOPTION_UNRECORDED)
-        code = json_put_text_after(out, ",\"adoption\":", shard_adoption_names[shards->adoption]);
-    code = code ? code : buf_append_str(out, ",\"ranges\":[");
-    for (uint32_t i = 0; code == 0 && i < map->row_count; i++)
-        code = put_row(out, map, &map->rows[i]);
-    code = code ? code : buf_append_str(out, "],\"clusters\":[");
-    for (uint32_t i = 0; code == 0 && i < map->cluster_count; i++)
-        code = put_cluster(out, &map->clusters[i], i == 0);
-    code = code ? code : buf_append_byte(out, ']');
-    if (code == 0 && (map->move.id > 0 || map->move.state != MOVE_IDLE))
-        code = put_move(out, shards);
-    return code ? code : buf_append_byte(out, '}');
+    struct json_writer *w = API_JSON_TO(out);
+    json_begin(w, "store", map->store, "cluster", map->self, "revision", map->revision, "detached",
+               map->detached, "version", shards->version, "catalog", shards->catalog);
+    if (shards->adoption != ADOPTION_UNRECORDED)
+        json_fields(w, "adoption", shard_adoption_names[shards->adoption]);
+    json_fields(w, "ranges", JSON_OPEN_ARRAY);
+    for (uint32_t i = 0; i < map->row_count; i++)
+        put_row(w, map, &map->rows[i]);
+    json_end(w);
+    json_fields(w, "clusters", JSON_OPEN_ARRAY);
+    for (const struct shard_cluster *c = map->clusters; c < map->clusters + map->cluster_count; c++)
+        json_write_object(w, "id", c->id, "urls", json_split(slice_str(c->urls)), "stamp",
+                          c->stamp);
+    json_end(w);
+    if (map->move.id > 0 || map->move.state != MOVE_IDLE)
+        put_move(w, shards);
+    return json_end(w);
 }
 
 int api_move_encode(const struct shard_step *step, struct buf *out)
 {
-    bool gives = step->kind == SHARD_OFFER;
-    int code = json_put_text_after(out, "{\"role\":", roles[gives]);
-    code = code ? code : put_id_after(out, ",\"partner\":", step->partner);
-    code = code ? code : json_put_urls_after(out, ",\"urls\":", step->urls);
-    code = code ? code : buf_append_byte(out, ',');
-    code = code ? code : put_range(out, (struct key_range){step->start, step->end});
-    if (gives) {
-        code = code ? code : json_put_bool_after(out, ",\"force\":", step->forced);
-    } else {
-        code = code ? code : put_id_after(out, ",\"store\":", step->store);
-        code = code ? code : json_put_u64_after(out, ",\"id\":", step->id);
-    }
-    return code ? code : buf_append_byte(out, '}');
+    const bool gives = step->kind == SHARD_OFFER;
+    struct json_writer *w = API_JSON_TO(out);
+    json_begin(w, "role", roles[gives], "partner", step->partner, "urls", json_split(step->urls));
+    api_range_fields(w, (struct key_range){step->start, step->end});
+    if (gives)
+        json_fields(w, "force", step->forced);
+    else
+        json_fields(w, "store", step->store, "id", step->id);
+    return json_end(w);
 }
 
 /* ---- reading ---- */

@@ -385,11 +385,8 @@ int api_advance_decode(struct slice body, kv_version *version, struct err *err)
 
 int api_grant_encode(uint64_t ttl_ms, struct slice key, struct buf *out)
 {
-    int code = json_put_u64_after(out, "{\"ttl\":\"", ttl_ms);
-    code = code ? code : buf_append_str(out, key.len > 0 ? "ms\"," : "ms\"");
-    if (code == 0 && key.len > 0)
-        code = json_bytes_member("key", key, out);
-    return code ? code : buf_append_byte(out, '}');
+    return json_write_object(API_JSON_TO(out), "ttl", JSON_FORMAT("%" PRIu64 "ms", ttl_ms), "key",
+                             JSON_IF(key.len > 0, json_bytes(key)));
 }
 
 int api_grant_decode(struct slice body, uint64_t *ttl_ms, struct buf *key, struct err *err)

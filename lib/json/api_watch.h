@@ -5,7 +5,5 @@
 #include "lib/api/watch.h"
 
 api_watch_encoder api_watch_event_encode;
-/* An event of GET /mirror/lost, whose `before` has no value. */
-int api_watch_lost_event_encode(const struct event *event, struct buf *out);
 
 #endif

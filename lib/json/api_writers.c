@@ -2,47 +2,44 @@
 
 #include <string.h>
 
+#include "lib/base/json_writer.h"
 #include "lib/json/api.h"
 #include "lib/json/client_internal.h"
+#include "lib/json/json_internal.h"
 
 static const char *const rankings[WRITER_MEASURES] = {"by_bytes", "by_writes"};
 
-static int put_amounts(const uint64_t amounts[WRITER_MEASURES], struct buf *out)
+static void put_amounts(struct json_writer *w, const uint64_t amounts[WRITER_MEASURES])
 {
-    int code = json_put_u64_after(out, ",\"bytes\":", amounts[WRITER_BYTES]);
-    return code ? code : json_put_u64_after(out, ",\"writes\":", amounts[WRITER_WRITES]);
+    json_fields(w, "bytes", amounts[WRITER_BYTES], "writes", amounts[WRITER_WRITES]);
 }
 
-static int put_ranking(const char *name, const struct api_ranking *ranking, struct buf *out)
+static void put_ranking(struct json_writer *w, const char *name, const struct api_ranking *ranking)
 {
-    int code = buf_printf(out, ",\"%s\":[", name);
-    for (size_t i = 0; code == 0 && i < ranking->count; i++) {
+    json_fields(w, name, JSON_OPEN_ARRAY);
+    for (size_t i = 0; i < ranking->count; i++) {
         const struct api_writer *row = &ranking->rows[i];
-        code =
-            buf_printf(out, "%s{\"kind\":\"%s\",", i > 0 ? "," : "", writer_kind_names[row->kind]);
-        code = code ? code : json_bytes_member("name", writer_name(row), out);
-        code = code ? code : put_amounts(row->amounts, out);
-        code = code ? code : buf_append_byte(out, '}');
+        json_begin(w, "kind", writer_kind_names[row->kind], "name", json_bytes(writer_name(row)));
+        put_amounts(w, row->amounts);
+        json_end(w);
     }
-    return code ? code : buf_append_byte(out, ']');
+    json_end(w);
 }
 
-int api_writers_encode(const struct api_writers *w, struct buf *out)
+int api_writers_encode(const struct api_writers *writers, struct buf *out)
 {
-    const struct api_history *h = &w->history;
-    int code = json_put_text_after(out, "{\"cluster\":", w->cluster);
-    code = code ? code : json_put_text_after(out, ",\"leader\":", w->leader);
-    code = code ? code : json_put_u64_after(out, ",\"period_ms\":", w->period_ms);
-    code = code ? code : put_amounts(w->totals, out);
-    code = code ? code : json_put_bool_after(out, ",\"restricted\":", w->restricted);
+    const struct api_history *h = &writers->history;
+    struct json_writer *w = API_JSON_TO(out);
+    json_begin(w, "cluster", writers->cluster, "leader", writers->leader, "period_ms",
+               writers->period_ms);
+    put_amounts(w, writers->totals);
+    json_fields(w, "restricted", writers->restricted);
     for (enum writer_measure m = 0; m < WRITER_MEASURES; m++)
-        code = code ? code : put_ranking(rankings[m], &w->by[m], out);
-    code = code ? code : json_put_u64_after(out, ",\"history\":{\"age_ms\":", h->age_ms);
-    code = code ? code : json_put_u64_after(out, ",\"age_limit_ms\":", h->age_limit_ms);
-    code = code ? code : json_put_u64_after(out, ",\"bytes\":", h->bytes);
-    code = code ? code : json_put_u64_after(out, ",\"bytes_limit\":", h->bytes_limit);
-    code = code ? code : json_put_bool_after(out, ",\"short\":", h->is_short);
-    return code ? code : buf_append_str(out, "}}");
+        put_ranking(w, rankings[m], &writers->by[m]);
+    json_fields(w, "history",
+                JSON_OBJECT_OF("age_ms", h->age_ms, "age_limit_ms", h->age_limit_ms, "bytes",
+                               h->bytes, "bytes_limit", h->bytes_limit, "short", h->is_short));
+    return json_end(w);
 }
 
 static void read_amounts(struct json_reader *r, uint64_t amounts[WRITER_MEASURES])

@@ -3,10 +3,12 @@
 
 #include <string.h>
 
+#include "lib/base/json_writer.h"
 #include "lib/base/mem.h"
 #include "lib/base/opt.h"
 #include "lib/json/api.h"
 #include "lib/json/client_internal.h"
+#include "lib/json/json_internal.h"
 #include "lib/kv/command.h"
 
 /* Returns the position of the field's text among `words`. */
@@ -75,12 +77,8 @@ void reply_indexes_release(struct reply_indexes *indexes)
 
 int request_index_encode(const struct index_definition *definition, struct buf *out)
 {
-    int code = json_put_text_after(out, "{\"type\":", index_type_names[definition->type]);
-    code = code ? code : buf_append_str(out, ",\"path\":");
-    code = code ? code : json_quote(definition->path, out);
-    code = code ? code : buf_append_byte(out, ',');
-    code = code ? code : json_bytes_member("prefix", definition->prefix, out);
-    return code ? code : buf_append_byte(out, '}');
+    return json_write_object(API_JSON_TO(out), "type", index_type_names[definition->type], "path",
+                             definition->path, "prefix", json_bytes(definition->prefix));
 }
 
 struct change {

@@ -8,6 +8,7 @@
 #include "lib/base/mem.h"
 #include "lib/base/opt.h"
 #include "lib/json/api.h"
+#include "lib/json/api_write.h"
 #include "lib/json/client_internal.h"
 
 const char *const reply_op_names[] = {
@@ -71,26 +72,13 @@ static char *read_cursor(struct json_reader *r)
 
 /* ---- items and numbers ---- */
 
-int reply_item_encode(const struct reply_item *item, struct buf *out)
+void reply_item_fields(struct json_writer *w, const struct reply_item *item)
 {
-    const struct {
-        const char *lead;
-        uint64_t value;
-    } numbers[] = {{",\"version\":", item->version},
-                   {",\"timestamp\":", item->timestamp_ms},
-                   {",\"created\":", item->created},
-                   {",\"writes\":", item->writes}};
-    int code = json_bytes_member("key", slice_of(item->key.data, item->key.len), out);
-    if (code == 0 && item->has_value)
-        code = buf_append_byte(out, ',');
-    if (code == 0 && item->has_value)
-        code = json_bytes_member("value", slice_of(item->value.data, item->value.len), out);
-    for (size_t i = 0; code == 0 && i < sizeof(numbers) / sizeof(numbers[0]); i++)
-        if (numbers[i].value > 0)
-            code = json_put_u64_after(out, numbers[i].lead, numbers[i].value);
-    if (code == 0 && item->lease > 0)
-        code = buf_printf(out, ",\"lease\":\"%" PRIu64 "\"", item->lease);
-    return code;
+    json_fields(w, "key", json_bytes(json_contents(&item->key)), "value",
+                JSON_IF(item->has_value, json_bytes(json_contents(&item->value))), "version",
+                JSON_IF_NONZERO(item->version), "timestamp", JSON_IF_NONZERO(item->timestamp_ms),
+                "created", JSON_IF_NONZERO(item->created), "writes", JSON_IF_NONZERO(item->writes),
+                "lease", JSON_IF(item->lease, json_decimal(item->lease)));
 }
 
 bool reply_integer(struct slice text, int64_t *out)

@@ -20,8 +20,6 @@ struct reply_item {
 };
 int reply_item_decode(struct slice body, struct reply_item *item, struct err *err);
 void reply_item_release(struct reply_item *item);
-/* Appends the fields of the item, without braces. */
-int reply_item_encode(const struct reply_item *item, struct buf *out);
 /* Parses an optional minus sign and decimal digits. */
 bool reply_integer(struct slice text, int64_t *out);
 

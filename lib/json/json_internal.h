@@ -1,10 +1,5 @@
 /*
- * Helpers shared by lib/json: writing JSON directly into a buffer, and reading jansson's objects
- * strictly.
- *
- * The writers (json_put_*) append to `out`. They return 0, ERR_TOO_LARGE if out->max is
- * exceeded, or ERR_INTERNAL for an integer that JSON readers cannot represent exactly. After an
- * error, `out` holds an incomplete document, which the caller must discard.
+ * Helpers shared by lib/json, mostly for reading jansson's objects strictly.
  *
  * A reader remembers its first error and can still be called afterwards, so a decoder is a plain
  * list of fields with one check at the end. After an error, all results are zero or empty.
@@ -18,33 +13,11 @@
 
 #include "lib/base/buf.h"
 #include "lib/base/err.h"
-#include "lib/base/hash.h"
+#include "lib/base/json_writer.h"
 #include "lib/base/limits.h"
 
-/* The largest integer that a double represents exactly (RFC 7493, section 2.2). */
-#define JSON_INTEGER_MAX ((UINT64_C(1) << 53) - 1)
-
-/* ---- writing ---- */
-
-int json_put_u64(struct buf *out, uint64_t v);
-int json_put_hex64(struct buf *out, uint64_t v);         /* quoted */
-int json_put_hex128(struct buf *out, struct digest d);   /* quoted */
-int json_put_text(struct buf *out, const char *text);    /* quoted; invalid UTF-8 becomes U+FFFD */
-int json_put_base64(struct buf *out, struct slice data); /* quoted */
-int json_put_bool(struct buf *out, bool v);
-/* These append `lead`, such as ",\"term\":", and then the value. */
-int json_put_u64_after(struct buf *out, const char *lead, uint64_t v);
-int json_put_text_after(struct buf *out, const char *lead, const char *text);
-int json_put_bool_after(struct buf *out, const char *lead, bool v);
-/* Appends `lead` and then an array of the URLs, which are separated by commas. */
-int json_put_urls_after(struct buf *out, const char *lead, struct slice urls);
-struct api_owner;
-int json_put_owner(struct buf *out, const struct api_owner *owner);
-/* Appends the fields of an item, without braces. */
-struct row;
-int json_put_item_fields(struct buf *out, const struct row *row, bool with_value);
-/* Appends `lead` and then the id of a lease, which is a string. */
-int json_put_lease_after(struct buf *out, const char *lead, uint64_t id);
+/* A writer for the client API and the messages between members, whose integers every reader must get exactly. */
+#define API_JSON_TO(out) JSON_TO(out, .exact = true)
 
 /* ---- reading ---- */
 

@@ -161,73 +161,25 @@ void peer_troubles_read(const char *text, struct peer_troubles *out)
 
 /* ---- writing ---- */
 
-static int put_head(struct buf *out, const struct peer_message *m)
+static void put_fields(struct json_writer *w, const struct raft_message *message)
 {
-    const struct raft_message *message = &m->message;
-    int code = json_put_u64_after(out, "{\"v\":", PEER_PROTOCOL_VERSION);
-    if (code == 0)
-        code = buf_append_str(out, ",\"cluster\":");
-    if (code == 0)
-        code = json_put_hex128(out, m->cluster);
-    if (code == 0)
-        code = buf_append_str(out, ",\"from\":");
-    if (code == 0)
-        code = json_put_hex64(out, message->from);
-    if (code == 0)
-        code = buf_append_str(out, ",\"to\":");
-    if (code == 0)
-        code = json_put_hex64(out, message->to);
-    if (code == 0)
-        code = buf_append_str(out, ",\"type\":\"");
-    if (code == 0)
-        code = buf_append_str(out, type_names[message->type]);
-    if (code == 0)
-        code = json_put_u64_after(out, "\",\"term\":", message->term);
-    return code;
-}
-
-static int put_fields(struct buf *out, const struct raft_message *message)
-{
-    int code = 0;
-    for (size_t i = 0; code == 0 && i < FIELD_COUNT; i++) {
+    for (size_t i = 0; i < FIELD_COUNT; i++) {
         if (!(fields[i].types & UINT32_C(1) << message->type))
             continue;
-        const char *at = (const char *)message + fields[i].offset;
-        if (fields[i].is_bool) {
-            bool v;
-            memcpy(&v, at, sizeof(v));
-            code = json_put_bool_after(out, fields[i].lead, v);
-        } else {
-            uint64_t v;
-            memcpy(&v, at, sizeof(v));
-            code = json_put_u64_after(out, fields[i].lead, v);
-        }
+        const void *at = (const char *)message + fields[i].offset;
+        if (fields[i].is_bool)
+            json_fields(w, fields[i].name, *(const bool *)at);
+        else
+            json_fields(w, fields[i].name, *(const uint64_t *)at);
     }
-    return code;
 }
 
-static int put_digest(struct buf *out, const struct peer_digest *d)
+static int put_entries(struct json_writer *w, const struct peer_message *m)
 {
-    int code = json_put_u64_after(out, ",\"digest_index\":", d->index);
-    if (code == 0)
-        code = buf_append_str(out, ",\"digest\":");
-    return code < 0 ? code : json_put_hex128(out, d->value);
-}
-
-static int put_entries(struct buf *out, const struct peer_message *m)
-{
-    int code = json_put_u64_after(out, ",\"stream\":", m->stream);
-    if (code == 0)
-        code = json_put_u64_after(out, ",\"seq\":", m->seq);
-    if (code == 0)
-        code = buf_append_str(out, ",\"entries\":");
-    if (code < 0)
-        return code;
     struct buf run;
-    buf_init(&run, out->max);
-    code = entries_encode(&run, m->entries, m->message.entry_count);
-    if (code == 0)
-        code = json_put_base64(out, slice_of(run.data, run.len));
+    buf_init(&run, w->out->max);
+    const int code = entries_encode(&run, m->entries, m->message.entry_count);
+    json_fields(w, "stream", m->stream, "seq", m->seq, "entries", json_base64(json_contents(&run)));
     buf_release(&run);
     return code;
 }
@@ -238,14 +190,16 @@ int peer_message_encode(const struct peer_message *m, struct buf *out)
     ASSERT(m->message.type < RAFT_MESSAGE_TYPES && type_names[m->message.type]);
     if (out->max - out->len > USUAL)
         buf_reserve(out, USUAL);
-    int code = put_head(out, m);
-    if (code == 0)
-        code = put_fields(out, &m->message);
-    if (code == 0 && (DIGEST & UINT32_C(1) << m->message.type))
-        code = put_digest(out, &m->digest);
-    if (code == 0 && raft_message_has_entries(m->message.type))
-        code = put_entries(out, m);
-    return code < 0 ? code : buf_append_byte(out, '}');
+    const struct raft_message *message = &m->message;
+    struct json_writer *w = API_JSON_TO(out);
+    json_begin(w, "v", (uint64_t)PEER_PROTOCOL_VERSION, "cluster", m->cluster, "from",
+               json_hex64(message->from), "to", json_hex64(message->to), "type",
+               type_names[message->type], "term", message->term);
+    put_fields(w, message);
+    if (DIGEST & UINT32_C(1) << message->type)
+        json_fields(w, "digest_index", m->digest.index, "digest", m->digest.value);
+    const int code = raft_message_has_entries(message->type) ? put_entries(w, m) : 0;
+    return code < 0 ? code : json_end(w);
 }
 
 int peer_append_encode_binary(const struct peer_message *m, struct buf *out)

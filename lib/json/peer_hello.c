@@ -7,49 +7,18 @@
 #include "lib/json/json_internal.h"
 #include "lib/json/peer.h"
 
-static int put_list(struct buf *out, const struct hello *h)
-{
-    int code = buf_append_str(out, ",\"members\":[");
-    for (uint32_t i = 0; code == 0 && i < h->count; i++) {
-        code = json_put_text_after(out, i > 0 ? ",{\"name\":" : "{\"name\":", h->list[i].name);
-        if (code == 0)
-            code = json_put_text_after(out, ",\"url\":", h->list[i].url);
-        if (code == 0 && h->list[i].id != 0)
-            code = buf_append_str(out, ",\"id\":");
-        if (code == 0 && h->list[i].id != 0)
-            code = json_put_hex64(out, h->list[i].id);
-        if (code == 0)
-            code = buf_append_byte(out, '}');
-    }
-    return code < 0 ? code : buf_append_byte(out, ']');
-}
-
 int hello_encode(const struct hello *h, struct buf *out)
 {
-    int code = json_put_u64_after(out, "{\"v\":", PEER_PROTOCOL_VERSION);
-    if (code == 0)
-        code = json_put_text_after(out, ",\"name\":", h->name);
-    if (code == 0)
-        code = json_put_text_after(out, ",\"url\":", h->url);
-    if (code == 0)
-        code = buf_append_str(out, ",\"id\":");
-    if (code == 0)
-        code = json_put_hex64(out, h->id);
-    if (code == 0)
-        code = buf_append_str(out, ",\"cluster\":");
-    if (code == 0)
-        code = h->has_cluster ? json_put_hex128(out, h->cluster) : buf_append_str(out, "null");
-    if (code == 0)
-        code = json_put_bool_after(out, ",\"empty\":", h->empty);
-    if (code == 0)
-        code = json_put_bool_after(out, ",\"waits\":", h->waits);
-    if (code == 0)
-        code = put_list(out, h);
-    if (code == 0)
-        code = buf_append_str(out, ",\"view\":");
-    if (code == 0)
-        code = json_put_hex128(out, h->view);
-    return code < 0 ? code : buf_append_byte(out, '}');
+    struct json_writer *w = API_JSON_TO(out);
+    json_begin(w, "v", (uint64_t)PEER_PROTOCOL_VERSION, "name", h->name, "url", h->url, "id",
+               json_hex64(h->id), "cluster", JSON_OR_NULL(h->has_cluster, h->cluster), "empty",
+               h->empty, "waits", h->waits, "members", JSON_OPEN_ARRAY);
+    for (uint32_t i = 0; i < h->count; i++)
+        json_write_object(w, "name", h->list[i].name, "url", h->list[i].url, "id",
+                          JSON_IF(h->list[i].id, json_hex64(h->list[i].id)));
+    json_end(w);
+    json_fields(w, "view", h->view);
+    return json_end(w);
 }
 
 static void read_list(struct json_reader *r, struct hello *h)

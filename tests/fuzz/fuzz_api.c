@@ -1,5 +1,6 @@
 /* The client API's JSON: what the node reads from clients, and the tools from nodes. The first byte
  * chooses. */
+#include "lib/base/json_writer.h"
 #include "lib/base/mem.h"
 #include "lib/json/api.h"
 #include "lib/json/api_auth.h"
@@ -292,7 +293,7 @@ static void fuzz_quote(struct slice bytes)
         return;
     buf_init(&text, TEXT_MAX);
     buf_init(&body, TEXT_MAX);
-    FUZZ_CHECK((json_quote(bytes, &text) == 0) == utf8_valid(bytes.data, bytes.len));
+    FUZZ_CHECK((json_write(JSON_TO(&text), bytes) == 0) == utf8_valid(bytes.data, bytes.len));
     FUZZ_CHECK(api_deleted_encode(bytes, true, 1, &body) == 0);
     FUZZ_CHECK(api_item_decode(slice_of_buf(&body), &item, &err) == 0);
     FUZZ_CHECK(slice_compare(slice_of_buf(&item.key), bytes) == 0);

@@ -1,6 +1,7 @@
 /* What clients read in format 3: replies, lines of a watch, and lines of a dump. Every decoder gets
  * every input. */
 #include "lib/base/mem.h"
+#include "lib/json/api_write.h"
 #include "lib/json/client_auth.h"
 #include "lib/json/client_indexes.h"
 #include "lib/json/client_items.h"
@@ -21,8 +22,10 @@ static void check_round_trip(struct reply_item *item)
     struct reply_item again;
     struct buf text;
     buf_init(&text, 8 << 20);
-    FUZZ_CHECK(buf_append_byte(&text, '{') == 0 && reply_item_encode(item, &text) == 0 &&
-               buf_append_byte(&text, '}') == 0);
+    struct json_writer *w = JSON_TO(&text);
+    json_write(w, JSON_OPEN_OBJECT);
+    reply_item_fields(w, item);
+    FUZZ_CHECK(json_end(w) == 0);
     FUZZ_CHECK(
         field_stream_decode(slice_of(text.data, text.len), dump_line_read, &again, nullptr) == 0);
     fuzz_check_same(&item->key, &again.key);

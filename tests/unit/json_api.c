@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "lib/base/json_writer.h"
 #include "lib/base/mem.h"
 #include "lib/base/prng.h"
 #include "tests/unit/tap.h"
@@ -48,19 +49,20 @@ static void test_quote(void)
         {"ab\xe2\x82", 4, nullptr},       /* cut */
     };
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
-        int code = json_quote(slice_of(rows[i].bytes, rows[i].len), fresh());
+        int code = json_write(JSON_TO(fresh()), slice_of(rows[i].bytes, rows[i].len));
         is_i64(code, rows[i].want ? 0 : ERR_BAD_REQUEST, "quote (%zu)", i);
         is_text(rows[i].want ? rows[i].want : "", "… text");
     }
-    must(json_bytes_member("value", slice_of("\xff\x00", 2), fresh()) == 0);
+    must(json_append(fresh(), "value", json_bytes(slice_of("\xff\x00", 2))) == 0);
     is_text("\"value_base64\":\"/wA=\"", "bytes that are no text");
-    must(json_bytes_member("value", slice_of(nullptr, 0), fresh()) == 0);
+    must(json_append(fresh(), "value", json_bytes(slice_of(nullptr, 0))) == 0);
     is_text("\"value\":\"\"", "no bytes are text");
 
     struct buf small;
     buf_init(&small, 6);
-    is_i64(json_quote(slice_str("hello"), &small), ERR_TOO_LARGE, "over the buffer's maximum");
-    is_i64(json_bytes_member("v", slice_of("\xff\xff\xff\xff", 4), &small), ERR_TOO_LARGE,
+    is_i64(json_write(JSON_TO(&small), slice_str("hello")), ERR_TOO_LARGE,
+           "over the buffer's maximum");
+    is_i64(json_append(&small, "v", json_bytes(slice_of("\xff\xff\xff\xff", 4))), ERR_TOO_LARGE,
            "… in base64 too");
     buf_release(&small);
 }

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "lib/base/json_writer.h"
 #include "lib/base/prng.h"
 #include "lib/json/client_items.h"
 #include "lib/json/item_stream.h"
@@ -177,7 +178,7 @@ static void test_strings(struct prng *p)
                                        ? " "
                                        : rare[prng_below(p, sizeof(rare) / sizeof(rare[0]))]);
         must(buf_append_str(&text, "{\"key\":\"k\",\"value\":") == 0 &&
-             json_quote(slice_of(value.data, value.len), &text) == 0 &&
+             json_write(JSON_TO(&text), json_contents(&value)) == 0 &&
              buf_append_str(&text, "}\n") == 0);
         json_t *tree = json_loadb(text_of(&text), text.len, 0, nullptr);
         struct slice rest = slice_of(text.data, text.len);
