@@ -6,6 +6,7 @@
 
 #include "lib/api_etcd/gateway_internal.h"
 #include "lib/api_etcd/transcode.h"
+#include "lib/base/json_writer.h"
 
 enum {
     TEXT_BYTES = 1024,                     /* a longer text is cut */
@@ -43,16 +44,21 @@ void gateway_error_line(const struct gateway_error *e, struct buf *out)
     struct slice text = e->text ? slice_of(e->text, strnlen(e->text, TEXT_BYTES)) : slice_str("");
     struct http_status http = http_status_of(e->status);
     buf_init(out, LINE_BYTES);
-    if (e->of_stream) {
-        buf_printf(out, "{\"error\":{\"grpc_code\":%d,\"http_code\":%d,\"http_status\":\"%s\"",
-                   (int)e->status, http.code, http.phrase);
-    } else {
-        buf_append_str(out, "{\"error\":");
-        transcode_quote(text, out);
-    }
-    buf_printf(out, ",\"code\":%d,\"message\":", (int)e->status);
-    transcode_quote(text, out);
-    buf_append_str(out, e->of_stream ? "}}\n" : "}");
+    struct json_writer *w = JSON_TO(out);
+    json_write(w, JSON_OPEN_OBJECT);
+    json_name(w, slice_str("error"));
+    if (e->of_stream)
+        json_begin(w, "grpc_code", (int64_t)e->status, "http_code", (int64_t)http.code,
+                   "http_status", http.phrase);
+    else
+        transcode_quote(w, text);
+    json_fields(w, "code", (int64_t)e->status);
+    json_name(w, slice_str("message"));
+    transcode_quote(w, text);
+    if (e->of_stream)
+        json_finish_line(w);
+    else
+        json_finish(w);
 }
 
 void gateway_error_reply(struct http_request *r, const struct gateway_error *e)

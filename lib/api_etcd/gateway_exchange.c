@@ -16,6 +16,7 @@
 #include "lib/base/budget.h"
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
+#include "lib/base/json_writer.h"
 #include "lib/base/mem.h"
 #include "lib/net/grpc/etcd_proto.h"
 #include "lib/net/http/websocket.h"
@@ -150,9 +151,13 @@ static bool translate(struct gateway_exchange *g, struct slice message, struct b
 {
     struct err err;
     (void)buf_reserve(out, message.len + message.len / 2 + 256); /* only an estimate */
-    buf_append_str(out, has_stream(g) ? "{\"result\":" : "");
+    struct json_writer *w = JSON_TO(out);
+    if (has_stream(g)) {
+        json_write(w, JSON_OPEN_OBJECT);
+        json_name(w, slice_str("result"));
+    }
     int code = transcode_to_json(message, g->x.method->response, out, &err);
-    if (code == 0 && buf_append_str(out, has_stream(g) ? "}\n" : "") != 0)
+    if (code == 0 && has_stream(g) && json_end_line(w) != 0)
         code = err_set(&err, ERR_TOO_LARGE, "the response is too large for JSON");
     if (code != 0)
         fail_translation(g, &err);

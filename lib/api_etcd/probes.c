@@ -5,6 +5,7 @@
 #include "lib/api_etcd/gateway_internal.h"
 #include "lib/api_etcd/transcode.h"
 #include "lib/api_http/http_api.h"
+#include "lib/base/json_writer.h"
 #include "lib/net/http/http_agent.h"
 #include "lib/server/setup.h"
 
@@ -25,9 +26,11 @@ static void reply_health(struct http_request *r, struct slice reason)
 {
     struct buf body;
     buf_init(&body, 8 * (size_t)CHECKS_BYTES);
-    buf_printf(&body, "{\"health\":\"%s\",\"reason\":", reason.len == 0 ? "true" : "false");
-    transcode_quote(reason, &body);
-    buf_append_str(&body, "}");
+    struct json_writer *w = JSON_TO(&body);
+    json_begin(w, "health", reason.len == 0 ? "true" : "false");
+    json_name(w, slice_str("reason"));
+    transcode_quote(w, reason);
+    json_end(w);
     reply_with(r, reason.len == 0, nullptr, slice_of(body.data, body.len));
     buf_release(&body);
 }
@@ -84,9 +87,8 @@ static void serve_livez(struct etcd_api *, struct http_request *r)
 static void serve_version(struct etcd_api *, struct http_request *r)
 {
     reply_with(r, true, nullptr,
-               slice_str("{\"etcdserver\":\"" ETCD_SERVER_VERSION
-                         "\",\"etcdcluster\":\"" ETCD_CLUSTER_VERSION
-                         "\",\"storage\":\"" ETCD_CLUSTER_VERSION "\"}"));
+               slice_str(JSON_SHORT("etcdserver", ETCD_SERVER_VERSION, "etcdcluster",
+                                    ETCD_CLUSTER_VERSION, "storage", ETCD_CLUSTER_VERSION)));
 }
 
 /* ---- raftkv-etcd ---- */

@@ -42,7 +42,8 @@ struct transcode_steps {
  * called again. */
 int transcode_step(struct transcode_steps *s, size_t bytes, struct buf *out, struct err *err);
 
-/* Appends a JSON string. If `text` is not UTF-8, all of its bytes above 127 become '?'. */
-int transcode_quote(struct slice text, struct buf *out);
+/* Writes a JSON string. If `text` is not UTF-8, all of its bytes above 127 become '?'. */
+struct json_writer;
+int transcode_quote(struct json_writer *w, struct slice text);
 
 #endif

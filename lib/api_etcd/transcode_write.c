@@ -4,7 +4,7 @@
 #include "lib/api_etcd/transcode.h"
 #include "lib/base/check.h"
 #include "lib/base/hash.h"
-#include "lib/json/api.h"
+#include "lib/base/json_writer.h"
 
 /* After the first error nothing more is written. */
 struct writer {
@@ -21,18 +21,17 @@ struct found {
     struct slice span;          /* from the first occurrence to the end of the last */
 };
 
-int transcode_quote(struct slice text, struct buf *out)
+int transcode_quote(struct json_writer *w, struct slice text)
 {
-    int code = json_quote(text, out);
-    if (code != ERR_BAD_REQUEST)
-        return code;
+    if (utf8_valid(text.data, text.len))
+        return json_write(w, text);
     struct buf ascii;
     buf_init(&ascii, text.len);
     for (size_t i = 0; i < text.len; i++)
         buf_append_byte(&ascii, text.data[i] < 0x80 ? text.data[i] : '?');
-    code = json_quote(slice_of(ascii.data, ascii.len), out);
+    json_write(w, json_contents(&ascii));
     buf_release(&ascii);
-    return code;
+    return w->code;
 }
 
 static void put(struct writer *w, const char *text)
@@ -65,7 +64,7 @@ static void put_enum(struct writer *w, const char *const *values, uint64_t value
 {
     for (uint32_t i = 0; values[i] && w->code == 0; i++) {
         if (i == (uint32_t)value) {
-            w->code = transcode_quote(slice_str(values[i]), w->out);
+            w->code = transcode_quote(JSON_TO(w->out), slice_str(values[i]));
             return;
         }
     }
@@ -110,7 +109,7 @@ static void put_value(struct writer *w, const struct protobuf_value *v)
     case PROTOBUF_BYTES:
     case PROTOBUF_REPEATED_BYTES: put_base64(w, v->bytes); break;
     case PROTOBUF_STRING:
-    case PROTOBUF_REPEATED_STRING: w->code = transcode_quote(v->bytes, w->out); break;
+    case PROTOBUF_REPEATED_STRING: w->code = transcode_quote(JSON_TO(w->out), v->bytes); break;
     case PROTOBUF_NESTED:
     case PROTOBUF_REPEATED:
         put(w, "{");

@@ -6,6 +6,7 @@
 #include "lib/api/timings.h"
 #include "lib/api_http/http_internal.h"
 #include "lib/json/api_faults.h"
+#include "lib/json/api_write.h"
 #include "lib/json/api_writers.h"
 
 void encode_nothing(const struct http_exchange *, const struct api_response *, struct reply *reply)
@@ -41,46 +42,32 @@ void encode_leader(const struct http_exchange *, const struct api_response *resp
                    struct reply *reply)
 {
     const struct member_address *leader = &response->leader->address;
-    char id[HEX64_BYTES];
-    buf_printf(reply->body, "{\"leader\":\"%s\",\"id\":\"%s\",\"url\":\"%s\",\"term\":%" PRIu64 "}",
-               leader->name, hex64(leader->id, id), leader->url, response->leader->term);
+    json_write_object(JSON_TO(reply->body), "leader", leader->name, "id", json_hex64(leader->id),
+                      "url", leader->url, "term", response->leader->term);
 }
 
-/* Appends a field with the texts of the problems of one kind. */
-static void put_texts(const char *field, const struct problems *p, enum problem_kind kind,
-                      struct buf *out)
+/* Writes a field with the texts of the problems of one kind. */
+static void put_texts(struct json_writer *w, const char *field, const struct problems *p,
+                      enum problem_kind kind)
 {
-    const char *comma = "";
-    buf_printf(out, ",\"%s\":[", field);
-    for (size_t i = 0; i < p->count; i++) {
-        if (p->list[i].kind != kind)
-            continue;
-        buf_append_str(out, comma);
-        json_quote(slice_str(p->list[i].text), out);
-        comma = ",";
-    }
-    buf_append_byte(out, ']');
+    json_fields(w, field, JSON_OPEN_ARRAY);
+    for (size_t i = 0; i < p->count; i++)
+        json_write(w, JSON_IF(p->list[i].kind == kind, p->list[i].text));
+    json_end(w);
 }
 
 /* The same for their causes. */
-static void put_causes(const char *field, const struct problems *p, enum problem_kind kind,
-                       struct buf *out)
+static void put_causes(struct json_writer *w, const char *field, const struct problems *p,
+                       enum problem_kind kind)
 {
-    const char *comma = "";
-    buf_printf(out, ",\"%s\":[", field);
+    json_fields(w, field, JSON_OPEN_ARRAY);
     for (size_t i = 0; i < p->count; i++) {
         const struct problem *one = &p->list[i];
-        if (one->kind != kind)
-            continue;
-        buf_printf(out, "%s{\"cause\":\"%s\"", comma, cause_name(one->cause));
-        if (one->member[0]) {
-            buf_append_str(out, ",\"member\":");
-            json_quote(slice_str(one->member), out);
-        }
-        buf_append_byte(out, '}');
-        comma = ",";
+        if (one->kind == kind)
+            json_write_object(w, "cause", cause_name(one->cause), "member",
+                              JSON_IF(one->member[0], one->member));
     }
-    buf_append_byte(out, ']');
+    json_end(w);
 }
 
 void encode_ready(const struct http_exchange *x, const struct api_response *response,
@@ -100,82 +87,63 @@ void encode_ready(const struct http_exchange *x, const struct api_response *resp
         struct api_error e;
         api_error_set(&e, r->code, OUTCOME_NONE, "not ready: %s: %s", failed->check, failed->text);
         reply->status = err_http_status(e.code);
-        if (api_error_encode(&e, reply->body) == 0)
-            reply->body->len--; /* reopens the outer object */
-        put_causes("causes", r->checks, PROBLEM_FAILURE, reply->body);
-        buf_append_byte(reply->body, '}');
+        struct json_writer *w = JSON_TO(reply->body);
+        json_write(w, JSON_OPEN_OBJECT);
+        api_error_fields(w, &e);
+        put_causes(w, "causes", r->checks, PROBLEM_FAILURE);
+        json_end(w);
     }
 }
 
-static void put_time(const char *name, uint64_t time_us, struct buf *out)
+static struct json_value time_or_null(uint64_t time_us)
 {
-    if (time_us == UINT64_MAX)
-        buf_printf(out, ",\"%s\":null", name);
-    else
-        buf_printf(out, ",\"%s\":%" PRIu64, name, time_us);
+    return JSON_OR_NULL(time_us != UINT64_MAX, time_us);
 }
 
-static void put_member_timings(const struct api_member_timings *m, struct buf *out)
+static void put_member_timings(struct json_writer *w, const struct api_member_timings *m)
 {
-    const char *comma = "";
-    buf_append_str(out, "{\"name\":");
-    json_quote(slice_str(m->name), out);
-    put_time("sync_us", m->sync_us, out);
-    put_time("pause_us", m->pause_us, out);
-    put_time("lag_us", m->lag_us, out);
-    put_time("commit_us", m->commit_us, out);
-    buf_append_str(out, ",\"slow\":[");
-    for (size_t i = 0; i < API_RESOURCES; i++) {
-        if (m->resources[i].slow) {
-            buf_printf(out, "%s\"%s\"", comma, m->resources[i].name);
-            comma = ",";
-        }
-    }
-    buf_append_str(out, "]}");
+    json_begin(w, "name", m->name, "sync_us", time_or_null(m->sync_us), "pause_us",
+               time_or_null(m->pause_us), "lag_us", time_or_null(m->lag_us), "commit_us",
+               time_or_null(m->commit_us), "slow", JSON_OPEN_ARRAY);
+    for (size_t i = 0; i < API_RESOURCES; i++)
+        json_write(w, JSON_IF(m->resources[i].slow, m->resources[i].name));
+    json_end(w);
+    json_end(w);
 }
 
-static void put_timings(const struct api_timing_table *t, struct buf *out)
+static void put_timings(struct json_writer *w, const struct api_timing_table *t)
 {
-    buf_append_str(out, ",\"timings\":{\"members\":[");
-    for (uint32_t i = 0; i < t->member_count; i++) {
-        buf_append_str(out, i > 0 ? "," : "");
-        put_member_timings(&t->members[i], out);
-    }
-    buf_append_str(out, "],\"links\":[");
-    for (uint32_t i = 0; i < t->link_count; i++) {
-        buf_append_str(out, i > 0 ? ",{\"between\":[" : "{\"between\":[");
-        json_quote(slice_str(t->links[i].ends[0]), out);
-        buf_append_byte(out, ',');
-        json_quote(slice_str(t->links[i].ends[1]), out);
-        buf_printf(out, "],\"state\":\"%s\"", t->links[i].state);
-        put_time("round_trip_us", t->links[i].round_trip_us, out);
-        buf_append_byte(out, '}');
-    }
-    buf_append_str(out, "]}");
+    json_fields(w, "timings", JSON_OPEN_OBJECT, "members", JSON_OPEN_ARRAY);
+    for (uint32_t i = 0; i < t->member_count; i++)
+        put_member_timings(w, &t->members[i]);
+    json_end(w);
+    json_fields(w, "links", JSON_OPEN_ARRAY);
+    for (uint32_t i = 0; i < t->link_count; i++)
+        json_write_object(w, "between", JSON_ARRAY_OF(t->links[i].ends[0], t->links[i].ends[1]),
+                          "state", t->links[i].state, "round_trip_us",
+                          time_or_null(t->links[i].round_trip_us));
+    json_end(w);
+    json_end(w);
 }
 
 void encode_health(const struct http_exchange *, const struct api_response *response,
                    struct reply *reply)
 {
     const struct api_health *h = response->health;
-    struct buf *out = reply->body;
+    struct json_writer *w = JSON_TO(reply->body);
     reply->status = h->serves ? 200 : 503;
-    buf_printf(out, "{\"status\":\"%s\",\"ready\":%s,\"writable\":%s,\"leader\":", h->status,
-               h->ready ? "true" : "false", h->writable ? "true" : "false");
-    if (h->leader[0])
-        json_quote(slice_str(h->leader), out);
-    else
-        buf_append_str(out, "null");
-    buf_printf(out, ",\"fault_tolerance\":%d,\"members\":%u", h->fault_tolerance, h->member_count);
-    put_texts("problems", h->problems, PROBLEM_FAILURE, out);
-    put_causes("causes", h->problems, PROBLEM_FAILURE, out);
+    json_begin(w, "status", h->status, "ready", h->ready, "writable", h->writable, "leader",
+               JSON_OR_NULL(h->leader[0], h->leader), "fault_tolerance",
+               (int64_t)h->fault_tolerance, "members", h->member_count);
+    put_texts(w, "problems", h->problems, PROBLEM_FAILURE);
+    put_causes(w, "causes", h->problems, PROBLEM_FAILURE);
     if (problems_first(h->problems, PROBLEM_WARNING)) {
-        put_texts("warnings", h->problems, PROBLEM_WARNING, out);
-        put_causes("warning_causes", h->problems, PROBLEM_WARNING, out);
+        put_texts(w, "warnings", h->problems, PROBLEM_WARNING);
+        put_causes(w, "warning_causes", h->problems, PROBLEM_WARNING);
     }
     if (h->member_count > 1)
-        put_timings(h->timings, out);
-    buf_append_byte(out, '}');
+        put_timings(w, h->timings);
+    json_end(w);
 }
 
 void encode_backup(const struct http_exchange *, const struct api_response *response,
@@ -186,9 +154,9 @@ void encode_backup(const struct http_exchange *, const struct api_response *resp
         reply->body = response->backup.piece;
         return;
     }
-    buf_printf(reply->body, "{\"index\":%" PRIu64 ",\"state\":\"%s\",\"bytes\":%" PRIu64 "}",
-               response->backup.index, response->backup.ready ? "ready" : "waiting",
-               response->backup.bytes);
+    json_write_object(JSON_TO(reply->body), "index", response->backup.index, "state",
+                      response->backup.ready ? "ready" : "waiting", "bytes",
+                      response->backup.bytes);
 }
 
 void encode_log(const struct http_exchange *, const struct api_response *response,
@@ -202,15 +170,14 @@ void encode_log(const struct http_exchange *, const struct api_response *respons
 void encode_archives(const struct http_exchange *, const struct api_response *response,
                      struct reply *reply)
 {
-    buf_append_str(reply->body, "{\"archives\":[");
+    struct json_writer *w = JSON_TO(reply->body);
+    json_begin(w, "archives", JSON_OPEN_ARRAY);
     for (size_t i = 0; i < response->archives->count; i++) {
         const struct api_archive *a = &response->archives->list[i];
-        buf_printf(reply->body,
-                   "%s{\"id\":\"%016" PRIx64 "\",\"age_ms\":%" PRIu64 ",\"silent_ms\":%" PRIu64
-                   ",\"trouble\":%" PRIu64 "}",
-                   i > 0 ? "," : "", a->id, a->age_ms, a->silent_ms, a->trouble);
+        json_write_object(w, "id", json_hex64(a->id), "age_ms", a->age_ms, "silent_ms",
+                          a->silent_ms, "trouble", a->trouble);
     }
-    buf_append_str(reply->body, "]}");
+    json_finish(w);
 }
 
 void encode_faults(const struct http_exchange *, const struct api_response *response,

@@ -9,6 +9,7 @@
 
 #include "lib/api_http/http_internal.h"
 #include "lib/base/cause.h"
+#include "lib/base/json_writer.h"
 #include "lib/base/version.h"
 #include "lib/json/api_mirror.h"
 #include "lib/json/api_writers.h"
@@ -216,10 +217,8 @@ static void put_body(const struct api_request *q, struct buf *body)
         break;
     case API_LEADER_PREFER: api_prefer_request_encode(q->change.zone, body); break;
     case API_LEADER_TRANSFER:
-        buf_append_byte(body, '{');
-        if (q->change.member.len > 0)
-            json_bytes_member("to", q->change.member, body);
-        buf_append_byte(body, '}');
+        json_write_object(JSON_TO(body), "to",
+                          JSON_IF(q->change.member.len > 0, json_bytes(q->change.member)));
         break;
     default: break;
     }

@@ -13,6 +13,7 @@
 #include "lib/base/opt.h"
 #include "lib/base/prng.h"
 #include "lib/json/api_watch.h"
+#include "lib/json/api_write.h"
 #include "lib/server/watch/watch.h"
 
 enum {
@@ -212,8 +213,9 @@ static void put_last_line(struct http_watch *h, const struct api_error *e)
     if (h->open)
         buf_append_str(&h->out, h->form == FORM_EVENTS ? "\nevent: cut\n\n" : "\n");
     begin_message(h);
-    api_error_encode(e ? e : &over, &h->out);
-    h->out.len--; /* reopens the outer object */
+    struct json_writer *w = JSON_TO(&h->out);
+    json_write(w, JSON_OPEN_OBJECT);
+    api_error_fields(w, e ? e : &over);
     end_message(h, ",\"next\":", h->watch.position.next, 0);
 }
 

@@ -56,9 +56,9 @@ static int accept_change(const struct call *call, struct client_reply *reply, st
 /* A string in JSON cannot contain these quotes unescaped, so they show the field itself. */
 static bool carries_secret(const struct client_auth_change *change)
 {
-    static const char field[] = "\"password\":\"";
-    return change->token ||
-           (change->body.data && memmem(change->body.data, change->body.len, field, strlen(field)));
+    static const char pattern[] = "\"password\":\"";
+    return change->token || (change->body.data &&
+                             memmem(change->body.data, change->body.len, pattern, strlen(pattern)));
 }
 
 int client_auth_change(struct client *c, const struct client_auth_change *change,

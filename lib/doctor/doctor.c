@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "lib/base/json_writer.h"
 #include "lib/base/mem.h"
 #include "lib/client/auth.h"
 #include "lib/client/indexes.h"
@@ -28,13 +29,8 @@ void doctor_find(struct doctor *d, int cause, const char *about, const char *wha
         if (text[0])
             buf_printf(d->report, "    %s\n", text);
     } else {
-        buf_append_str(d->report, d->count ? ",{\"about\":" : "{\"about\":");
-        json_quote(slice_str(about), d->report);
-        buf_append_str(d->report, ",\"what\":");
-        json_quote(slice_str(what), d->report);
-        buf_append_str(d->report, ",\"do\":");
-        json_quote(slice_str(text), d->report);
-        buf_printf(d->report, ",\"cause\":\"%s\"}", cause_name(cause));
+        json_write_object(JSON_INSIDE(d->report, ""), "about", about, "what", what, "do", text,
+                          "cause", cause_name(cause));
     }
     d->count++;
     buf_release(&todo);
@@ -301,21 +297,20 @@ static void write_notes(const struct doctor *d)
             buf_printf(d->report, "note: %s\n", notes->list[i].text);
         return;
     }
-    for (size_t i = 0; i < notes->count; i++) {
-        buf_append_str(d->report, i > 0 ? "," : ",\"notes\":[");
-        json_quote(slice_str(notes->list[i].text), d->report);
+    struct json_writer *w = JSON_INSIDE(d->report, "{");
+    if (notes->count > 0) {
+        json_fields(w, "notes", JSON_OPEN_ARRAY);
+        for (size_t i = 0; i < notes->count; i++)
+            json_write(w, notes->list[i].text);
+        json_end(w);
+        json_fields(w, "note_causes", JSON_OPEN_ARRAY);
     }
     for (size_t i = 0; i < notes->count; i++) {
         const struct problem *note = &notes->list[i];
-        buf_printf(d->report, "%s{\"cause\":\"%s\"", i > 0 ? "," : "],\"note_causes\":[",
-                   cause_name(note->cause));
-        if (note->member[0]) {
-            buf_append_str(d->report, ",\"member\":");
-            json_quote(slice_str(note->member), d->report);
-        }
-        buf_append_str(d->report, "}");
+        json_write_object(w, "cause", cause_name(note->cause), "member",
+                          JSON_IF(note->member[0], note->member));
     }
-    buf_append_str(d->report, notes->count > 0 ? "]}" : "}");
+    json_finish(w);
 }
 
 /* An index is no reason to stop a rolling restart, because the next leader continues to build it. */
@@ -352,8 +347,9 @@ static bool member_may_stop(const struct doctor *d)
 static bool examine(struct doctor *d)
 {
     struct err role;
+    struct json_writer *w = JSON_TO(d->report);
     if (d->options.json)
-        buf_append_str(d->report, "{\"findings\":[");
+        json_begin(w, "findings", JSON_OPEN_ARRAY);
     doctor_ask_leader(d);
     doctor_survey_mirror(d);
     doctor_survey_shards(d);
@@ -375,7 +371,7 @@ static bool examine(struct doctor *d)
     report_tokens(d);
     const bool open = note_exposure(d);
     if (d->options.json)
-        buf_append_byte(d->report, ']');
+        json_end(w);
     if (d->options.production)
         doctor_examine_production(d);
     else if (d->count == 0 && !d->options.json)

@@ -2,6 +2,7 @@
 #include <string.h>
 #include <strings.h>
 
+#include "lib/base/json_writer.h"
 #include "lib/doctor/doctor_internal.h"
 #include "lib/net/url.h"
 
@@ -198,18 +199,15 @@ static enum verdict judge(struct doctor *d, const struct step *step, struct buf 
     return unchecked > 0 ? STEP_UNKNOWN : STEP_DONE;
 }
 
-static void write_step(struct doctor *d, const struct step *step, const char *todo, bool first)
+static void write_step(struct doctor *d, struct json_writer *w, const struct step *step,
+                       const char *todo)
 {
     struct buf remedy;
     buf_init(&remedy, TEXT_BYTES);
     doctor_put_advice(d, "", step->remedy, &remedy);
     if (d->options.json) {
-        buf_printf(d->report, "%s{\"step\":\"%s\",\"done\":%s,\"what\":", first ? "" : ",",
-                   step->name, todo ? "false" : "true");
-        json_quote(slice_str(todo ? todo : step->ok), d->report);
-        buf_append_str(d->report, ",\"do\":");
-        json_quote(slice_str(todo ? (const char *)remedy.data : ""), d->report);
-        buf_append_byte(d->report, '}');
+        json_write_object(w, "step", step->name, "done", (bool)!todo, "what",
+                          todo ? todo : step->ok, "do", todo ? (const char *)remedy.data : "");
     } else if (todo) {
         buf_printf(d->report, "todo  %s\n      %s\n", todo, (const char *)remedy.data);
     } else {
@@ -222,21 +220,22 @@ static void write_step(struct doctor *d, const struct step *step, const char *to
  * members, a finding has given the reason. */
 void doctor_examine_production(struct doctor *d)
 {
-    unsigned written = 0, missing = 0;
+    struct json_writer *w = JSON_INSIDE(d->report, "");
+    unsigned missing = 0;
     if (d->options.json)
-        buf_append_str(d->report, ",\"checklist\":[");
+        json_fields(w, "checklist", JSON_OPEN_ARRAY);
     for (size_t i = 0; d->status.member_count > 0 && i < sizeof(steps) / sizeof(steps[0]); i++) {
         struct buf todo;
         buf_init(&todo, TEXT_BYTES);
         const enum verdict verdict = judge(d, &steps[i], &todo);
         if (verdict == STEP_TODO)
-            write_step(d, &steps[i], (const char *)todo.data, written++ == 0);
+            write_step(d, w, &steps[i], (const char *)todo.data);
         else if (verdict == STEP_DONE && steps[i].ok)
-            write_step(d, &steps[i], nullptr, written++ == 0);
+            write_step(d, w, &steps[i], nullptr);
         missing += verdict == STEP_TODO;
         buf_release(&todo);
     }
     if (d->options.json)
-        buf_append_byte(d->report, ']');
+        json_end(w);
     d->count += missing;
 }

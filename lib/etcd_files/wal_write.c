@@ -13,6 +13,7 @@
 
 #include "lib/base/check.h"
 #include "lib/base/durable_file.h"
+#include "lib/base/json_writer.h"
 #include "lib/etcd_files/bolt_read.h"
 
 enum { FILE_BYTES_MAX = 1 << 30, PAGE_BYTES = 4096, HEAD_BYTES = 16, ELEMENT_BYTES = 16 };
@@ -114,6 +115,23 @@ static void write_wal(struct writer *w, const char *directory)
 
 /* ---- the snapshot ---- */
 
+/* Writes a member's node of etcd's v2 store, whose values are JSON inside strings. */
+static void put_store_member(struct json_writer *w, const struct etcd_dir_member *m)
+{
+    const char *raft = JSON_SHORT("peerURLs", JSON_ARRAY_OF(m->url), "isLearner", m->learner);
+    json_fields(w, JSON_FORMAT("%" PRIx64, m->id), JSON_OPEN_OBJECT, "Path",
+                JSON_FORMAT("/0/members/%" PRIx64, m->id), "Children", JSON_OPEN_OBJECT,
+                "raftAttributes",
+                JSON_OBJECT_OF("Path", JSON_FORMAT("/0/members/%" PRIx64 "/raftAttributes", m->id),
+                               "Value", raft));
+    if (m->client_urls[0])
+        json_fields(w, "attributes",
+                    JSON_OBJECT_OF("Value", JSON_SHORT("name", m->name, "clientURLs",
+                                                       JSON_ARRAY_OF(m->client_urls))));
+    json_end(w);
+    json_end(w);
+}
+
 static void write_snap(struct writer *w, const char *directory)
 {
     const struct wal_write_dir *d = w->what;
@@ -121,25 +139,17 @@ static void write_snap(struct writer *w, const char *directory)
     char name[48];
     buf_init(&store, FILE_BYTES_MAX);
     buf_init(&voters, FILE_BYTES_MAX);
-    buf_append_str(&store, "{\"Root\":{\"Path\":\"/\",\"Children\":{\"0\":{\"Path\":\"/0\","
-                           "\"Children\":{\"members\":{\"Path\":\"/0/members\",\"Children\":{");
+    struct json_writer *json = JSON_TO(&store);
+    json_begin(json, "Root", JSON_OPEN_OBJECT, "Path", "/", "Children", JSON_OPEN_OBJECT);
+    json_fields(json, "0", JSON_OPEN_OBJECT, "Path", "/0", "Children", JSON_OPEN_OBJECT);
+    json_fields(json, "members", JSON_OPEN_OBJECT, "Path", "/0/members", "Children",
+                JSON_OPEN_OBJECT);
     for (const struct etcd_dir_member *m = d->members; m < d->members + d->member_count; m++) {
-        buf_printf(&store,
-                   "%s\"%" PRIx64 "\":{\"Path\":\"/0/members/%" PRIx64 "\",\"Children\":{"
-                   "\"raftAttributes\":{\"Path\":\"/0/members/%" PRIx64 "/raftAttributes\","
-                   "\"Value\":\"{\\\"peerURLs\\\":[\\\"%s\\\"],\\\"isLearner\\\":%s}\"}",
-                   m > d->members ? "," : "", m->id, m->id, m->id, m->url,
-                   m->learner ? "true" : "false");
-        if (m->client_urls[0])
-            buf_printf(&store,
-                       ",\"attributes\":{\"Value\":\"{\\\"name\\\":\\\"%s\\\","
-                       "\\\"clientURLs\\\":[\\\"%s\\\"]}\"}",
-                       m->name, m->client_urls);
-        buf_append_str(&store, "}}");
+        put_store_member(json, m);
         protobuf_put_number(m->learner ? DISK_CONFIGURATION_LEARNERS : DISK_CONFIGURATION_VOTERS,
                             m->id, &voters);
     }
-    buf_append_str(&store, "}}}}}}}");
+    json_finish(json);
     const struct disk_snapshot_head head = {contents(&voters), d->snapshot.index, d->snapshot.term};
     const struct disk_snapshot snapshot = {contents(&store),
                                            encoded(&w->inner, &disk_snapshot_head_message, &head)};

@@ -6,6 +6,7 @@
 #include "lib/base/cause.h"
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
+#include "lib/base/json_writer.h"
 #include "lib/base/log.h"
 #include "lib/base/mark.h"
 #include "lib/base/mem.h"
@@ -74,7 +75,7 @@ static void reply_progress(struct member *me, struct http_request *r, const char
     reply.extra[reply.extra_count++] = (struct http_header){"RaftKV-Snapshot", state};
     reply.extra[reply.extra_count++] = (struct http_header){"RaftKV-Snapshot-Offset", text};
     buf_init(&body, 256);
-    buf_printf(&body, "{\"snapshot\":\"%s\",\"offset\":%s}", state, text);
+    json_write_object(JSON_TO(&body), "snapshot", state, "offset", offset);
     reply.body = &body;
     reply_send(&me->site, r, &reply);
 }

@@ -8,6 +8,7 @@
 #include "lib/api/problems.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
+#include "lib/json/api_write.h"
 #include "lib/kv/txn/txn.h"
 #include "lib/member/states.h"
 #include "lib/page/page_internal.h"
@@ -26,13 +27,6 @@ enum {
     DEBUG_KEY_BYTES = 40,
     DEBUG_BUCKETS_MERGED = 1 << (HIST_SUB_BITS - 2), /* leaves four buckets for each power of two */
 };
-
-/* Appends a comma, unless the next element is the first of its array. */
-static void put_comma(struct buf *out)
-{
-    if (out->data[out->len - 1] != '[')
-        buf_append_byte(out, ',');
-}
 
 /* ---- the log ---- */
 
@@ -105,49 +99,45 @@ static struct summary summary_of(const struct command *c)
 }
 
 /* Appends the entry's operation, its lease, its number of keys, and the first of them. */
-static void put_command(const struct entry *e, struct buf *out)
+static void put_command(struct json_writer *w, const struct entry *e)
 {
     struct command c;
     if (command_decode(slice_of(e->data, e->size), &c, nullptr) != 0)
         return;
     struct summary s = summary_of(&c);
-    if (s.op)
-        buf_printf(out, ",\"op\":\"%s\"", s.op);
-    if (s.lease)
-        buf_printf(out, ",\"lease\":\"%" PRIu64 "\"", s.lease);
+    json_fields(w, "op", JSON_IF(s.op, s.op), "lease", JSON_IF(s.lease, json_decimal(s.lease)));
     if (s.keys == 0)
         return;
-    buf_printf(out, ",\"keys\":%u,\"key_bytes\":%zu,", s.keys, s.key.len);
+    json_fields(w, "keys", s.keys, "key_bytes", s.key.len);
     if (s.key.len > DEBUG_KEY_BYTES) {
         s.key.len = DEBUG_KEY_BYTES;
         for (int i = 0; i < 3 && (s.key.data[s.key.len] & 0xC0) == 0x80; i++)
             s.key.len--; /* Do not cut inside a UTF-8 character. */
     }
-    json_bytes_member("key", s.key, out);
+    json_fields(w, "key", json_bytes(s.key));
 }
 
-static void put_entries(const struct live_page *page, uint64_t count, bool commands,
-                        struct buf *out)
+static void put_entries(struct json_writer *w, const struct live_page *page, uint64_t count,
+                        bool commands)
 {
     static const char *const kinds[] = {"normal", "noop", "configuration"};
     raft_index last = member_has_replica(page->member)
                           ? raft_last_index(replica_raft(member_replica(page->member)))
                           : 0;
-    buf_append_str(out, "\"entries\":[");
+    json_fields(w, "entries", JSON_OPEN_ARRAY);
     for (raft_index i = last > count ? last - count + 1 : 1; i <= last; i++) {
         const struct entry *e = replica_log_entry(member_replica(page->member), i);
         raft_term term = raft_term_at(replica_raft(member_replica(page->member)), i);
         if (term == 0)
             continue;
-        put_comma(out);
-        buf_printf(out, "{\"index\":%" PRIu64 ",\"term\":%" PRIu64, i, term);
+        json_begin(w, "index", i, "term", term);
         if (e)
-            buf_printf(out, ",\"kind\":\"%s\",\"bytes\":%u", kinds[e->kind], e->size);
+            json_fields(w, "kind", kinds[e->kind], "bytes", e->size);
         if (e && commands && e->kind == RAFT_NORMAL)
-            put_command(e, out);
-        buf_append_byte(out, '}');
+            put_command(w, e);
+        json_end(w);
     }
-    buf_append_byte(out, ']');
+    json_end(w);
 }
 
 /* Returns the index of the first entry in the log that has the same term as entry `index`. */
@@ -165,17 +155,15 @@ static raft_index term_begin(const struct raft *raft, raft_index index)
 }
 
 /* Appends the first index of each recent term, newest first. */
-static void put_terms(const struct raft *raft, struct buf *out)
+static void put_terms(struct json_writer *w, const struct raft *raft)
 {
     raft_index end = raft_last_index(raft) + 1;
-    buf_append_str(out, "\"terms\":[");
+    json_fields(w, "terms", JSON_OPEN_ARRAY);
     for (int i = 0; i < DEBUG_RECENT_TERMS && end > raft_first_index(raft); i++) {
         end = term_begin(raft, end - 1);
-        put_comma(out);
-        buf_printf(out, "{\"first\":%" PRIu64 ",\"term\":%" PRIu64 "}", end,
-                   raft_term_at(raft, end));
+        json_write_object(w, "first", end, "term", raft_term_at(raft, end));
     }
-    buf_append_byte(out, ']');
+    json_end(w);
 }
 
 /* ---- decisions ---- */
@@ -186,28 +174,24 @@ static const char *name_of(void *member, raft_id id)
     return *name ? name : nullptr;
 }
 
-static void put_decision(struct live_page *page, const struct raft_trace *t, struct buf *out)
+static void put_decision(struct json_writer *w, struct live_page *page, const struct raft_trace *t)
 {
     const uint64_t numbers[] = {t->a, t->b, t->c, t->d};
     char line[512];
     raft_trace_format(t, line, sizeof(line), name_of, page->member);
-    buf_printf(out,
-               "{\"number\":%" PRIu64 ",\"at_us\":%" PRIu64 ",\"term\":%" PRIu64 ",\"decision\":",
-               t->number, t->now_us, t->term);
-    json_quote(slice_str(line), out);
-    buf_printf(out, ",\"kind\":\"%s\",\"peer\":\"%s\",\"numbers\":[", raft_trace_kind(t),
-               member_name_of(page->member, t->peer));
+    json_begin(w, "number", t->number, "at_us", t->now_us, "term", t->term, "decision", line,
+               "kind", raft_trace_kind(t), "peer", member_name_of(page->member, t->peer), "numbers",
+               JSON_OPEN_ARRAY);
     /* A number too large for JSON is a member id, which the decision's text already names. */
-    for (size_t i = 0; i < 4; i++) {
-        put_comma(out);
-        buf_printf(out, "%" PRIu64, numbers[i] >> 53 ? 0 : numbers[i]);
-    }
-    buf_append_str(out, "]}");
+    for (size_t i = 0; i < 4; i++)
+        json_write(w, numbers[i] > JSON_INTEGER_MAX ? 0 : numbers[i]);
+    json_end(w);
+    json_end(w);
 }
 
 /* With `recent`, this appends only the decisions of the last seconds, and omits accepted
  * appends. */
-static void put_decisions(struct live_page *page, bool recent, struct buf *out)
+static void put_decisions(struct json_writer *w, struct live_page *page, bool recent)
 {
     struct raft_trace *trace = mem_calloc(DEBUG_TRACE, sizeof(*trace));
     uint32_t count =
@@ -215,55 +199,38 @@ static void put_decisions(struct live_page *page, bool recent, struct buf *out)
             ? raft_trace_read(replica_raft(member_replica(page->member)), 0, trace, DEBUG_TRACE)
             : 0;
     uint64_t now_us = clock_now_us();
-    buf_printf(out, "\"now_us\":%" PRIu64 ",\"decisions\":[", now_us);
+    json_fields(w, "now_us", now_us, "decisions", JSON_OPEN_ARRAY);
     for (const struct raft_trace *t = trace; t < trace + count; t++) {
         if (recent && (t->decision == TRACE_APPEND_TAKEN || t->now_us + DEBUG_RECENT_US < now_us))
             continue;
-        put_comma(out);
-        put_decision(page, t, out);
+        put_decision(w, page, t);
     }
-    buf_append_byte(out, ']');
+    json_end(w);
     mem_free(trace);
 }
 
 /* ---- the state ---- */
 
-static void put_core(const struct live_page *page, const struct raft *raft, struct buf *out)
+static void put_core(struct json_writer *w, const struct live_page *page, const struct raft *raft)
 {
-    const struct state_header *header = replica_header(member_replica(page->member));
-    const struct {
-        const char *name;
-        uint64_t value;
-    } numbers[] = {
-        {"term", raft_term_current(raft)},
-        {"commit", raft_commit_index(raft)},
-        {"last", raft_last_index(raft)},
-        {"durable", raft_durable_index(raft)},
-        {"snapshot", raft_snapshot_index(raft)},
-        {"first", raft_first_index(raft)},
-        {"applied", replica_applied_index(member_replica(page->member))},
-        {"runs_left", raft_runs_left(raft)},
-        {"started_us", member_started_us(page->member)},
-        {"election_us", raft_election_due_us(raft)},
-        {"election_timeout_ms", member_options(page->member)->election_timeout_ms},
-        {"format", state_format(header)},
-        {"leases", header->leases},
-        {"waiters", header->waiters},
-    };
-    buf_printf(out, "\"state\":\"%s\",\"vote\":\"%s\",\"leader\":\"%s\",",
-               raft_state_name(raft_state(raft)), member_name_of(page->member, raft_vote(raft)),
-               member_name_of(page->member, raft_leader(raft)));
-    for (size_t i = 0; i < sizeof(numbers) / sizeof(numbers[0]); i++)
-        buf_printf(out, "\"%s\":%" PRIu64 ",", numbers[i].name, numbers[i].value);
-    buf_printf(out, "\"preferred_zone\":\"%s\",",
-               replica_preferred_zone(member_replica(page->member)));
-    buf_printf(out, "\"leader_ready\":%s,\"stalled\":%s",
-               raft_leader_ready(raft) ? "true" : "false",
-               replica_stalled(member_replica(page->member)) ? "true" : "false");
+    const struct replica *replica = member_replica(page->member);
+    const struct state_header *header = replica_header(replica);
+    json_fields(w, "state", raft_state_name(raft_state(raft)), "vote",
+                member_name_of(page->member, raft_vote(raft)), "leader",
+                member_name_of(page->member, raft_leader(raft)), "term", raft_term_current(raft));
+    json_fields(w, "commit", raft_commit_index(raft), "last", raft_last_index(raft), "durable",
+                raft_durable_index(raft), "snapshot", raft_snapshot_index(raft), "first",
+                raft_first_index(raft), "applied", replica_applied_index(replica));
+    json_fields(w, "runs_left", raft_runs_left(raft), "started_us", member_started_us(page->member),
+                "election_us", raft_election_due_us(raft), "election_timeout_ms",
+                member_options(page->member)->election_timeout_ms);
+    json_fields(w, "format", state_format(header), "leases", header->leases, "waiters",
+                header->waiters, "preferred_zone", replica_preferred_zone(replica), "leader_ready",
+                raft_leader_ready(raft), "stalled", replica_stalled(replica));
 }
 
 /* Appends the size and the load of a shard, which the page shows beside those of the others. */
-static void put_shard(const struct live_page *page, struct buf *out)
+static void put_shard(struct json_writer *w, const struct live_page *page)
 {
     const struct replica *replica = member_replica(page->member);
     struct replica_stats load;
@@ -272,53 +239,44 @@ static void put_shard(const struct live_page *page, struct buf *out)
         return;
     replica_stats(replica, &load);
     machine_stats(member_machine(page->member), &size);
-    buf_printf(out,
-               ",\"shard_revision\":%" PRIu64 ",\"keys\":%" PRIu64 ",\"state_bytes\":%" PRIu64
-               ",\"proposals\":%" PRIu64 ",\"served_reads\":%" PRIu64,
-               replica_header(replica)->shard_revision, size.keys, size.kv_bytes + size.wal_bytes,
-               load.proposals, load.reads_by_index + load.reads_by_read_lease + load.reads_stale);
+    json_fields(w, "shard_revision", replica_header(replica)->shard_revision, "keys", size.keys,
+                "state_bytes", size.kv_bytes + size.wal_bytes, "proposals", load.proposals,
+                "served_reads", load.reads_by_index + load.reads_by_read_lease + load.reads_stale);
 }
 
-static void put_progress(const struct live_page *page, const struct raft *raft, struct buf *out)
+static void put_progress(struct json_writer *w, const struct live_page *page,
+                         const struct raft *raft)
 {
     static const char *const states[] = {"probe", "pipeline", "snapshot"};
     struct raft_progress_view views[RAFT_MEMBERS_MAX];
     uint32_t count = raft_progress(raft, views);
     const struct raft_configuration *c =
         &replica_membership(member_replica(page->member))->configuration;
-    buf_append_str(out, ",\"progress\":[");
-    for (const struct raft_progress_view *v = views; v < views + count; v++) {
-        put_comma(out);
-        buf_printf(out,
-                   "{\"name\":\"%s\",\"state\":\"%s\",\"match\":%" PRIu64 ",\"next\":%" PRIu64
-                   ",\"inflight\":%u,\"contact_us\":%" PRIu64 ",\"role\":\"%s\"}",
-                   member_name_of(page->member, v->id), states[v->state], v->match, v->next,
-                   v->inflight, v->last_contact_us,
-                   member_role(c, &(struct raft_member){.flags = v->flags}));
-    }
-    buf_append_str(out, "],");
+    json_fields(w, "progress", JSON_OPEN_ARRAY);
+    for (const struct raft_progress_view *v = views; v < views + count; v++)
+        json_write_object(w, "name", member_name_of(page->member, v->id), "state", states[v->state],
+                          "match", v->match, "next", v->next, "inflight", v->inflight, "contact_us",
+                          v->last_contact_us, "role",
+                          member_role(c, &(struct raft_member){.flags = v->flags}));
+    json_end(w);
 }
 
 /* Appends the addresses that are recorded in the log. /members also shows those discovered
  * since. */
-static void put_addresses(const struct live_page *page, struct buf *out)
+static void put_addresses(struct json_writer *w, const struct live_page *page)
 {
     const struct membership *m = replica_membership(member_replica(page->member));
-    buf_append_str(out, ",\"logged_addresses\":[");
-    for (uint32_t i = 0; i < m->configuration.count; i++) {
-        put_comma(out);
-        buf_printf(out, "{\"name\":\"%s\",\"url\":", m->addresses[i].name);
-        json_quote(slice_str(m->addresses[i].url), out);
-        buf_append_byte(out, '}');
-    }
-    buf_append_byte(out, ']');
+    json_fields(w, "logged_addresses", JSON_OPEN_ARRAY);
+    for (uint32_t i = 0; i < m->configuration.count; i++)
+        json_write_object(w, "name", m->addresses[i].name, "url", m->addresses[i].url);
+    json_end(w);
 }
 
 /* Appends the histogram of client latencies since the start, as pairs of an upper bound in
  * microseconds and a count. */
-static void put_waits(const struct live_page *page, bool reads, struct buf *out)
+static void put_waits(struct json_writer *w, const struct live_page *page, bool reads)
 {
-    buf_printf(out, ",\"%s\":[", reads ? "reads" : "writes");
+    json_fields(w, reads ? "reads" : "writes", JSON_OPEN_ARRAY);
     for (unsigned first = 0; first < HIST_BUCKETS; first += DEBUG_BUCKETS_MERGED) {
         uint64_t count = 0;
         for (enum api_op op = 0; op < API_OPS; op++) {
@@ -328,17 +286,14 @@ static void put_waits(const struct live_page *page, bool reads, struct buf *out)
             for (unsigned i = first; i < first + DEBUG_BUCKETS_MERGED; i++)
                 count += waits->buckets[i];
         }
-        if (count == 0)
-            continue;
-        put_comma(out);
-        buf_printf(out, "[%" PRIu64 ",%" PRIu64 "]",
-                   hist_upper_edge(first + DEBUG_BUCKETS_MERGED - 1), count);
+        if (count > 0)
+            json_write(w, JSON_ARRAY_OF(hist_upper_edge(first + DEBUG_BUCKETS_MERGED - 1), count));
     }
-    buf_append_byte(out, ']');
+    json_end(w);
 }
 
 /* Appends the checks of /readyz, and the active faults if fault injection is enabled. */
-static void put_troubles(struct live_page *page, struct buf *out)
+static void put_troubles(struct json_writer *w, struct live_page *page)
 {
     struct problems problems = {};
     struct buf checks;
@@ -346,58 +301,53 @@ static void put_troubles(struct live_page *page, struct buf *out)
     server_ready(page->server, &problems);
     problems_write_lines(&problems, &checks);
     problems_release(&problems);
-    buf_append_byte(out, ',');
-    json_bytes_member("checks", slice_of(checks.data, checks.len), out);
+    json_fields(w, "checks", json_bytes(json_contents(&checks)));
     buf_release(&checks);
     if (!member_faults(page->member))
         return;
     struct api_fault faults[FAULTS_MAX];
     size_t count = faults_list(member_faults(page->member), faults);
-    buf_append_str(out, ",\"faults\":[");
-    for (size_t i = 0; i < count; i++) {
-        put_comma(out);
-        api_fault_encode(&faults[i], out);
-    }
-    buf_append_byte(out, ']');
+    json_fields(w, "faults", JSON_OPEN_ARRAY);
+    for (size_t i = 0; i < count; i++)
+        api_fault_write(w, &faults[i]);
+    json_end(w);
 }
 
 /* ---- views ---- */
 
-void debug_raft(struct live_page *page, struct buf *out)
+void debug_raft(struct json_writer *w, struct live_page *page)
 {
-    buf_append_byte(out, '{');
+    json_write(w, JSON_OPEN_OBJECT);
     if (member_has_replica(page->member)) {
         const struct raft *raft = replica_raft(member_replica(page->member));
-        put_core(page, raft, out);
-        put_shard(page, out);
-        put_addresses(page, out);
-        put_progress(page, raft, out);
-        put_terms(raft, out);
-        buf_append_byte(out, ',');
-        put_entries(page, DEBUG_RECENT_ENTRIES, true, out);
-        buf_append_byte(out, ',');
-        put_decisions(page, true, out);
-        put_waits(page, true, out);
-        put_waits(page, false, out);
+        put_core(w, page, raft);
+        put_shard(w, page);
+        put_addresses(w, page);
+        put_progress(w, page, raft);
+        put_terms(w, raft);
+        put_entries(w, page, DEBUG_RECENT_ENTRIES, true);
+        put_decisions(w, page, true);
+        put_waits(w, page, true);
+        put_waits(w, page, false);
     } else {
-        buf_append_str(out, "\"state\":\"forming\"");
+        json_fields(w, "state", "forming");
     }
-    put_troubles(page, out);
-    buf_append_byte(out, '}');
+    put_troubles(w, page);
+    json_end(w);
 }
 
-static void debug_log(struct live_page *page, struct buf *out)
+static void debug_log(struct json_writer *w, struct live_page *page)
 {
-    buf_append_byte(out, '{');
-    put_entries(page, DEBUG_LOG_ENTRIES, false, out);
-    buf_append_byte(out, '}');
+    json_write(w, JSON_OPEN_OBJECT);
+    put_entries(w, page, DEBUG_LOG_ENTRIES, false);
+    json_end(w);
 }
 
-void debug_trace(struct live_page *page, struct buf *out)
+void debug_trace(struct json_writer *w, struct live_page *page)
 {
-    buf_append_byte(out, '{');
-    put_decisions(page, false, out);
-    buf_append_byte(out, '}');
+    json_write(w, JSON_OPEN_OBJECT);
+    put_decisions(w, page, false);
+    json_end(w);
 }
 
 static void reply_view(struct live_page *page, struct http_request *r, debug_view *view)
@@ -406,7 +356,7 @@ static void reply_view(struct live_page *page, struct http_request *r, debug_vie
     if (!query_none(page->site, r))
         return;
     buf_init(&body, API_REPORT_BYTES);
-    view(page, &body);
+    view(JSON_TO(&body), page);
     reply_send(page->site, r, &(struct reply){.status = 200, .body = &body});
 }
 

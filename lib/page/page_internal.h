@@ -8,6 +8,7 @@
 #ifndef RAFTKV_PAGE_PAGE_INTERNAL_H
 #define RAFTKV_PAGE_PAGE_INTERNAL_H
 
+#include "lib/base/json_writer.h"
 #include "lib/json/api.h"
 #include "lib/member/member.h"
 #include "lib/net/http/http_route.h"
@@ -23,7 +24,7 @@ struct live_page {
 };
 
 /* ---- debug.c ---- */
-typedef void debug_view(struct live_page *page, struct buf *out); /* appends a JSON object */
+typedef void debug_view(struct json_writer *w, struct live_page *page); /* writes an object */
 debug_view debug_raft, debug_trace;
 void serve_debug_raft(void *page, struct http_request *r, struct slice none);
 void serve_debug_log(void *page, struct http_request *r, struct slice none);

@@ -19,6 +19,7 @@
 
 #include "lib/base/clock.h"
 #include "lib/base/json_text.h"
+#include "lib/base/json_writer.h"
 #include "lib/base/mem.h"
 #include "lib/base/prng.h"
 #include "lib/member/states.h"
@@ -96,32 +97,28 @@ static struct respondent *respondent_for(struct round *o, raft_id id)
 
 /* ---- the answer ---- */
 
-static void put_member(struct round *o, const struct member_address *a, const char *role,
-                       const struct respondent *p)
+static void put_member(struct json_writer *w, struct round *o, const struct member_address *a,
+                       const char *role, const struct respondent *p)
 {
-    struct buf *out = &o->answer;
     const struct replica *replica = member_replica(o->page->member);
     const char *zone = replica ? replica_zone_of(replica, a->id) : "";
-    char id[HEX64_BYTES];
-    buf_printf(out, "{\"id\":\"%s\",\"name\":\"%s\",\"role\":\"%s\",", hex64(a->id, id), a->name,
-               role);
-    json_bytes_member("url", slice_str(a->url), out);
-    if (zone[0])
-        buf_printf(out, ",\"zone\":\"%s\"", zone);
+    json_begin(w, "id", json_hex64(a->id), "name", a->name, "role", role, "url",
+               json_bytes(slice_str(a->url)), "zone", JSON_IF(zone[0], zone));
     if (a->id == member_id(o->page->member)) {
-        buf_printf(out, ",\"asked_us\":%" PRIu64 ",\"view\":", clock_now_us());
-        o->subject->here(o->page, out);
-        buf_printf(out, ",\"answered_us\":%" PRIu64, clock_now_us());
+        json_fields(w, "asked_us", clock_now_us());
+        json_name(w, slice_str("view"));
+        o->subject->here(w, o->page);
+        json_fields(w, "answered_us", clock_now_us());
     } else if (p && p->view.len > 0 &&
                (clock_now_us() - p->answered_us) / 1000 < SURVEY_TIMEOUT_MS) {
-        buf_printf(out, ",\"asked_us\":%" PRIu64 ",\"view\":%s,\"answered_us\":%" PRIu64,
-                   p->asked_us, (const char *)p->view.data, p->answered_us);
+        json_fields(w, "asked_us", p->asked_us, "view", json_raw(json_contents(&p->view)),
+                    "answered_us", p->answered_us);
     } else {
         bool known = p && p->trouble.code != 0;
-        buf_append_str(out, ",\"view\":null,");
-        json_bytes_member("error", slice_str(known ? p->trouble.text : "no answer yet"), out);
+        json_fields(w, "view", nullptr, "error",
+                    json_bytes(slice_str(known ? p->trouble.text : "no answer yet")));
     }
-    buf_append_byte(out, '}');
+    json_end(w);
 }
 
 static void make_answer(struct round *o)
@@ -131,24 +128,23 @@ static void make_answer(struct round *o)
         member_has_replica(page->member)
             ? &replica_membership(member_replica(page->member))->configuration
             : nullptr;
-    char id[HEX64_BYTES];
+    struct json_writer *w = JSON_TO(&o->answer);
     buf_clear(&o->answer);
-    buf_printf(&o->answer, "{\"self\":\"%s\",\"cluster\":\"%s\",\"members\":[",
-               hex64(member_id(page->member), id), page->site->cluster);
-    for (uint32_t i = 0; c && i < c->count; i++) {
-        buf_append_str(&o->answer, i > 0 ? "," : "");
-        put_member(o, member_address_of(page->member, c->members[i].id),
+    json_begin(w, "self", json_hex64(member_id(page->member)), "cluster", page->site->cluster,
+               "members", JSON_OPEN_ARRAY);
+    for (uint32_t i = 0; c && i < c->count; i++)
+        put_member(w, o, member_address_of(page->member, c->members[i].id),
                    member_role(c, &c->members[i]), respondent_for(o, c->members[i].id));
-    }
     if (!c || !raft_configuration_find(c, member_id(page->member))) {
         struct member_address self = {.id = member_id(page->member)};
         snprintf(self.name, sizeof(self.name), "%s", member_options(page->member)->name);
         snprintf(self.url, sizeof(self.url), "%s", member_options(page->member)->advertise);
-        buf_append_str(&o->answer, c && c->count > 0 ? "," : "");
-        put_member(o, &self, "none", nullptr);
+        put_member(w, o, &self, "none", nullptr);
     }
+    json_end(w);
     o->ended_us = clock_now_us();
-    buf_printf(&o->answer, "],\"now_us\":%" PRIu64 "}", o->ended_us);
+    json_fields(w, "now_us", o->ended_us);
+    json_end(w);
 }
 
 static void reply_copy(struct live_page *page, struct http_request *r, struct slice json)

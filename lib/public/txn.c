@@ -3,11 +3,11 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "lib/base/json_writer.h"
 #include "lib/base/mem.h"
 #include "lib/public/public_internal.h"
 
 enum part { PART_IF, PART_THEN, PART_ELSE, PARTS };
-enum { FIELDS_BYTES = 96 };
 
 struct raftkv_txn {
     struct buf parts[PARTS]; /* the elements of each array */
@@ -45,25 +45,22 @@ static int state_of(const raftkv_txn *txn)
     return txn ? txn->failure.code : RAFTKV_INVALID;
 }
 
-/* `fields` is JSON that ends in a comma, or is empty. `value` may be NULL. */
-static int write_element(struct buf *out, const char *fields, struct slice key,
+/* `fields` is an object with the fields that precede the key. `value` may be NULL. */
+static int write_element(struct buf *out, struct json_value fields, struct slice key,
                          const struct slice *value, struct err *err)
 {
     int code = check_key(key.data, key.len, err);
     code = code || !value ? code : check_value(value->data, value->len, err);
     if (code != 0)
         return code;
-    code = buf_printf(out, "%s{%s", out->len > 0 ? "," : "", fields);
-    code = code ? code : json_bytes_member("key", key, out);
-    if (code == 0 && value) {
-        code = buf_append_byte(out, ',');
-        code = code ? code : json_bytes_member("value", given_bytes(value->data, value->len), out);
-    }
-    code = code ? code : buf_append_byte(out, '}');
-    return code ? err_set(err, RAFTKV_TOO_LARGE, "the transaction is too large") : 0;
+    struct json_writer *w = JSON_INSIDE(out, "");
+    json_write_fields(w, true, fields);
+    json_fields(w, "key", json_bytes(key), "value",
+                JSON_IF(value, json_bytes(given_bytes(value->data, value->len))));
+    return json_end(w) ? err_set(err, RAFTKV_TOO_LARGE, "the transaction is too large") : 0;
 }
 
-static int append(raftkv_txn *txn, bool condition, const char *fields, struct slice key,
+static int append(raftkv_txn *txn, bool condition, struct json_value fields, struct slice key,
                   const struct slice *value)
 {
     if (state_of(txn) != 0)
@@ -74,7 +71,7 @@ static int append(raftkv_txn *txn, bool condition, const char *fields, struct sl
                    txn->failure.code);
 }
 
-static int append_write(raftkv_txn *txn, const char *fields, struct slice key,
+static int append_write(raftkv_txn *txn, struct json_value fields, struct slice key,
                         const struct slice *value)
 {
     if (txn)
@@ -84,53 +81,51 @@ static int append_write(raftkv_txn *txn, const char *fields, struct slice key,
 
 int raftkv_txn_if_version(raftkv_txn *txn, const void *key, size_t key_len, uint64_t version)
 {
-    char fields[FIELDS_BYTES];
-    snprintf(fields, sizeof(fields), "\"version\":\"%" PRIu64 "\",", version);
-    return append(txn, true, fields, slice_of(key, key_len), nullptr);
+    return append(txn, true, JSON_OBJECT_OF("version", json_decimal(version)),
+                  slice_of(key, key_len), nullptr);
 }
 
 int raftkv_txn_if_present(raftkv_txn *txn, const void *key, size_t key_len)
 {
-    return append(txn, true, "\"present\":true,", slice_of(key, key_len), nullptr);
+    return append(txn, true, JSON_OBJECT_OF("present", true), slice_of(key, key_len), nullptr);
 }
 
 int raftkv_txn_if_value(raftkv_txn *txn, const void *key, size_t key_len, const void *value,
                         size_t value_len)
 {
-    return append(txn, true, "", slice_of(key, key_len), &(struct slice){value, value_len});
+    return append(txn, true, json_of_fields(nullptr, 0), slice_of(key, key_len),
+                  &(struct slice){value, value_len});
 }
 
 int raftkv_txn_put(raftkv_txn *txn, const void *key, size_t key_len, const void *value,
                    size_t value_len, const raftkv_options *options)
 {
-    char fields[FIELDS_BYTES] = "\"op\":\"put\",";
     if (state_of(txn) != 0 ||
         options_check(options, OPTION(TTL_MS) | OPTION(LEASE), &txn->failure) != 0)
         return state_of(txn);
-    if (options_have(options, RAFTKV_OPT_TTL_MS))
-        snprintf(fields, sizeof(fields), "\"op\":\"put\",\"ttl\":\"%" PRIu64 "ms\",",
-                 options_number(options, RAFTKV_OPT_TTL_MS));
-    if (options_have(options, RAFTKV_OPT_LEASE))
-        snprintf(fields, sizeof(fields), "\"op\":\"put\",\"lease\":\"%" PRIu64 "\",",
-                 options_number(options, RAFTKV_OPT_LEASE));
+    const bool leased = options_have(options, RAFTKV_OPT_LEASE);
+    const bool timed = options_have(options, RAFTKV_OPT_TTL_MS) && !leased;
+    const struct json_value fields = JSON_OBJECT_OF(
+        "op", "put", "ttl",
+        JSON_IF(timed, JSON_FORMAT("%" PRIu64 "ms", options_number(options, RAFTKV_OPT_TTL_MS))),
+        "lease", JSON_IF(leased, json_decimal(options_number(options, RAFTKV_OPT_LEASE))));
     return append_write(txn, fields, slice_of(key, key_len), &(struct slice){value, value_len});
 }
 
 int raftkv_txn_delete(raftkv_txn *txn, const void *key, size_t key_len)
 {
-    return append_write(txn, "\"op\":\"delete\",", slice_of(key, key_len), nullptr);
+    return append_write(txn, JSON_OBJECT_OF("op", "delete"), slice_of(key, key_len), nullptr);
 }
 
 int raftkv_txn_add(raftkv_txn *txn, const void *key, size_t key_len, int64_t amount)
 {
-    char fields[FIELDS_BYTES];
-    snprintf(fields, sizeof(fields), "\"op\":\"add\",\"by\":\"%" PRId64 "\",", amount);
-    return append_write(txn, fields, slice_of(key, key_len), nullptr);
+    return append_write(txn, JSON_OBJECT_OF("op", "add", "by", JSON_FORMAT("%" PRId64, amount)),
+                        slice_of(key, key_len), nullptr);
 }
 
 int raftkv_txn_get(raftkv_txn *txn, const void *key, size_t key_len)
 {
-    return append(txn, false, "\"op\":\"get\",", slice_of(key, key_len), nullptr);
+    return append(txn, false, JSON_OBJECT_OF("op", "get"), slice_of(key, key_len), nullptr);
 }
 
 int raftkv_txn_else(raftkv_txn *txn)
@@ -148,12 +143,12 @@ int raftkv_txn_else(raftkv_txn *txn)
 /* The buffer has room for all parts. */
 static void write_body(const raftkv_txn *txn, struct buf *body)
 {
-    static const char *const leads[PARTS] = {"{\"if\":[", "],\"then\":[", "],\"else\":["};
-    for (enum part part = PART_IF; part < PARTS && part <= txn->branch; part++) {
-        buf_append_str(body, leads[part]);
-        buf_append(body, txn->parts[part].data, txn->parts[part].len);
-    }
-    buf_append_str(body, "]}");
+    static const char *const names[PARTS] = {"if", "then", "else"};
+    struct json_writer *w = JSON_TO(body);
+    json_write(w, JSON_OPEN_OBJECT);
+    for (enum part part = PART_IF; part < PARTS && part <= txn->branch; part++)
+        json_fields(w, names[part], JSON_ARRAY_OF(json_raw(json_contents(&txn->parts[part]))));
+    json_end(w);
 }
 
 static int commit(raftkv *kv, const raftkv_txn *txn, const raftkv_options *o,

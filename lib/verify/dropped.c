@@ -3,6 +3,7 @@
 #include <inttypes.h>
 #include <unistd.h>
 
+#include "lib/base/json_writer.h"
 #include "lib/verify/dropped_internal.h"
 
 enum { ESCAPED_BYTES = 4 * LIMIT_KEY_BYTES, LINE_BYTES = 2 * ESCAPED_BYTES + ERR_TEXT_BYTES };
@@ -48,18 +49,8 @@ static void describe(const struct dropped *d, const char *after, const char *bef
     }
 }
 
-/* Leaves out an empty text. No text has quotes or control characters. */
-static void json_text(FILE *f, const char *name, const char *text)
-{
-    if (!*text)
-        return;
-    fprintf(f, ", \"%s\": \"", name);
-    for (; *text; text++)
-        fprintf(f, "%s%c", *text == '\\' ? "\\" : "", *text);
-    fputc('"', f);
-}
-
-static void json_add(FILE *f, const struct dropped *d, const char *after, const char *before)
+static void put_json(struct json_writer *w, const struct dropped *d, const char *after,
+                     const char *before)
 {
     static const struct {
         const char *kind, *last;
@@ -69,15 +60,11 @@ static void json_add(FILE *f, const struct dropped *d, const char *after, const 
                  [DROPPED_ENTRIES] = {"entries", "last"},
                  [DROPPED_HISTORY] = {"history", "version"},
                  [DROPPED_OTHER] = {"other", ""}};
-    fprintf(f, "\n  {\"kind\": \"%s\"", names[d->kind].kind);
-    json_text(f, d->kind == DROPPED_KEY ? "key" : "after", after);
-    json_text(f, "before", before);
-    json_text(f, "what", d->what ? d->what : "");
-    if (d->first > 0)
-        fprintf(f, ", \"first\": %" PRIu64, d->first);
-    if (d->last > 0)
-        fprintf(f, ", \"%s\": %" PRIu64, names[d->kind].last, d->last);
-    fputc('}', f);
+    w->blank = "\n  ";
+    json_write_object(w, "kind", names[d->kind].kind, d->kind == DROPPED_KEY ? "key" : "after",
+                      JSON_IF(*after, after), "before", JSON_IF(*before, before), "what",
+                      JSON_IF(d->what && *d->what, d->what), "first", JSON_IF_NONZERO(d->first),
+                      names[d->kind].last, JSON_IF_NONZERO(d->last));
 }
 
 void dropped_list_add(void *list, const struct dropped *d)
@@ -89,10 +76,8 @@ void dropped_list_add(void *list, const struct dropped *d)
     buf_append_str(&line, "dropped: ");
     describe(d, after, before, &line);
     l->sink->tell(l->sink->self, FINDING_FACT, (const char *)line.data);
-    if (l->json && l->count > 0)
-        fputc(',', l->json);
-    if (l->json)
-        json_add(l->json, d, after, before);
+    if (l->json.file)
+        put_json(&l->json, d, after, before);
     l->count++;
     l->incomplete |= d->kind != DROPPED_HISTORY || l->options->keeps_history;
     buf_release(&line);
@@ -107,20 +92,23 @@ int dropped_list_open(struct dropped_list *l, struct err *err)
     if (!path)
         return 0;
     int fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
-    l->json = fd >= 0 ? fdopen(fd, "w") : nullptr;
-    if (!l->json)
+    l->json = (struct json_writer){.file = fd >= 0 ? fdopen(fd, "w") : nullptr, .spaced = true};
+    if (!l->json.file)
         return err_errno(err, ERR_USAGE, errno, "--json: cannot create %s", path);
-    fputs("{\"dropped\": [", l->json);
+    json_begin(&l->json, "dropped", JSON_OPEN_ARRAY);
     return 0;
 }
 
 int dropped_list_close(struct dropped_list *l, int code, struct err *err)
 {
-    if (!l->json)
+    struct json_writer *w = &l->json;
+    if (!w->file)
         return code;
-    fprintf(l->json, "\n], \"complete\": %s}\n", l->incomplete ? "false" : "true");
-    const bool failed = ferror(l->json) != 0;
-    if ((fclose(l->json) != 0 || failed) && code == 0)
+    w->blank = "\n";
+    json_end(w);
+    json_fields(w, "complete", (bool)!l->incomplete);
+    const bool failed = json_end_line(w) != 0;
+    if ((fclose(w->file) != 0 || failed) && code == 0)
         code = err_errno(err, ERR_IO, errno, "cannot write %s", l->options->json);
     if (code)
         unlink(l->options->json);

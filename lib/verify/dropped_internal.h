@@ -4,13 +4,14 @@
 
 #include <stdio.h>
 
+#include "lib/base/json_writer.h"
 #include "lib/store/salvage/salvage.h"
 #include "lib/verify/salvage.h"
 
 struct dropped_list {
     const struct salvage_options *options;
     const struct finding_sink *sink;
-    FILE *json; /* may be NULL */
+    struct json_writer json; /* its file may be NULL */
     size_t count;
     bool incomplete;
 };

@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "lib/base/clock.h"
+#include "lib/base/json_writer.h"
 #include "lib/server/audit/audit_internal.h"
 #include "lib/server/auth/auth_call_internal.h"
 #include "lib/server/server_internal.h"
@@ -65,7 +66,7 @@ static void put_caller(const struct server *s, struct buf *line, const struct ap
     if (u || (known && served))
         audit_text(line, "user", slice_str(u ? u->name : c->name));
     else
-        buf_append_str(line, ",\"user\":null");
+        json_append(line, "user", nullptr);
     audit_word(line, "auth", proofs[proof]);
     if (proof == API_TOKEN)
         audit_id(line, "token", c->token);
@@ -153,7 +154,7 @@ void audit_call(struct server *s, const struct api_call *call, const struct api_
                : unknown                      ? "unknown"
                                               : "not_applied");
     if (response->replayed)
-        buf_append_str(line, ",\"replayed\":true");
+        json_append(line, "replayed", true);
     if (e)
         audit_word(line, "error", err_name(e->code));
     if (refused) /* other messages may quote the request */
@@ -169,7 +170,7 @@ void audit_visitor(const struct server *s, const struct server_visitor *v, const
         s->options.audit ? audit_file_begin(s->options.audit, AUDIT_REFUSAL) : nullptr;
     if (!line)
         return;
-    buf_append_str(line, ",\"event\":\"refusal\",\"user\":null,\"auth\":\"none\"");
+    json_append(line, "event", "refusal", "user", nullptr, "auth", "none");
     put_origin(line, v->protocol, v->address);
     audit_word(line, "op", "admit");
     if (v->path.len > 0)

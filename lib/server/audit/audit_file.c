@@ -14,6 +14,7 @@
 #include <unistd.h>
 
 #include "lib/base/clock.h"
+#include "lib/base/json_writer.h"
 #include "lib/base/log.h"
 #include "lib/base/mem.h"
 #include "lib/threads/work.h"
@@ -70,20 +71,20 @@ struct audit_file {
 
 /* ---- both threads ---- */
 
-static void put_time(struct buf *out, const char *name, uint64_t ms)
+static void put_time(struct json_writer *w, const char *name, uint64_t ms)
 {
     time_t seconds = (time_t)(ms / 1000);
     struct tm utc;
     char text[32];
     strftime(text, sizeof(text), "%Y-%m-%dT%H:%M:%S", gmtime_r(&seconds, &utc));
-    buf_printf(out, "%s\"%s\":\"%s.%03uZ\"", out->len > 0 ? "," : "{", name, text,
-               (unsigned)(ms % 1000));
+    json_fields(w, name, JSON_FORMAT("%s.%03uZ", text, (unsigned)(ms % 1000)));
 }
 
-static void put_head(const struct audit_file *f, struct buf *out, uint64_t ms)
+static void put_head(struct json_writer *w, const struct audit_file *f, uint64_t ms)
 {
-    put_time(out, "time", ms);
-    buf_printf(out, ",\"node\":\"%s\"", f->node);
+    json_write(w, JSON_OPEN_OBJECT);
+    put_time(w, "time", ms);
+    json_fields(w, "node", f->node);
 }
 
 static struct line *line_new(int kind, uint64_t time_ms, struct slice text)
@@ -237,15 +238,15 @@ static bool write_notice(struct audit_file *f, const char *event, const struct g
     struct work_list one = STAILQ_HEAD_INITIALIZER(one);
     struct buf text;
     buf_init(&text, LINE_BYTES);
-    put_head(f, &text, clock_wall_ms());
-    buf_printf(&text, ",\"event\":\"%s\"", event);
+    struct json_writer *w = JSON_TO(&text);
+    put_head(w, f, clock_wall_ms());
+    json_fields(w, "event", event);
     if (gap) {
-        buf_printf(&text, ",\"changes\":%" PRIu64 ",\"refusals\":%" PRIu64,
-                   gap->lines[AUDIT_CHANGE], gap->lines[AUDIT_REFUSAL]);
-        put_time(&text, "from", gap->from_ms);
-        put_time(&text, "until", gap->until_ms);
+        json_fields(w, "changes", gap->lines[AUDIT_CHANGE], "refusals", gap->lines[AUDIT_REFUSAL]);
+        put_time(w, "from", gap->from_ms);
+        put_time(w, "until", gap->until_ms);
     }
-    buf_append_str(&text, "}\n");
+    json_end_line(w);
     struct line *line = line_new(KIND_START, 0, slice_of(text.data, text.len));
     STAILQ_INSERT_TAIL(&one, &line->work, link);
     buf_release(&text);
@@ -345,13 +346,13 @@ struct buf *audit_file_begin(struct audit_file *f, enum audit_class class)
         return nullptr;
     }
     buf_clear(&f->line);
-    put_head(f, &f->line, f->line_ms);
+    put_head(JSON_TO(&f->line), f, f->line_ms);
     return &f->line;
 }
 
 void audit_file_end(struct audit_file *f, enum audit_class class)
 {
-    buf_append_str(&f->line, "}\n");
+    json_end_line(JSON_INSIDE(&f->line, "{"));
     if (class == AUDIT_REFUSAL) {
         uint64_t now_us = clock_now_us();
         f->refusals_paid_us = (f->refusals_paid_us > now_us ? f->refusals_paid_us : now_us) +

@@ -9,40 +9,13 @@
 #include "lib/api/steps.h"
 #include "lib/api/watch.h"
 #include "lib/base/hash.h"
+#include "lib/base/json_writer.h"
 #include "lib/base/secret.h"
 #include "lib/member/member.h"
 #include "lib/server/audit/audit_internal.h"
 #include "lib/server/server_internal.h"
 
 /* ---- fields ---- */
-
-static void put_name(struct buf *line, const char *name, const char *suffix)
-{
-    buf_append_str(line, line->data[line->len - 1] == '{' ? "\"" : ",\"");
-    buf_append_str(line, name);
-    buf_append_str(line, suffix);
-    buf_append_str(line, "\":");
-}
-
-/* The controls U+0080 to U+009F are escaped too, because a terminal may obey them. */
-static void put_escaped(struct buf *line, struct slice text)
-{
-    size_t plain = 0;
-    for (size_t i = 0; i < text.len; i++) {
-        uint8_t c = text.data[i];
-        bool high_control = c == 0xc2 && text.data[i + 1] < 0xa0;
-        if (c >= ' ' && c != '"' && c != '\\' && c != 0x7f && !high_control)
-            continue;
-        buf_append(line, text.data + plain, i - plain);
-        if (c == '"' || c == '\\')
-            buf_printf(line, "\\%c", c);
-        else
-            buf_printf(line, "\\u%04x", high_control ? text.data[++i] : c);
-        plain = i + 1;
-    }
-    if (plain < text.len)
-        buf_append(line, text.data + plain, text.len - plain);
-}
 
 /* A token that was typed in the place of a name or a key is cut off before its secret. */
 static size_t shown_length(struct slice text)
@@ -57,39 +30,24 @@ void audit_text(struct buf *line, const char *name, struct slice text)
     struct slice shown = {text.data, shown_length(text)};
     for (int i = 0; i < 3 && shown.len < text.len && (text.data[shown.len] & 0xc0) == 0x80; i++)
         shown.len--;
-    bool is_text = shown.len == 0 || utf8_valid(shown.data, shown.len);
-    put_name(line, name, is_text ? "" : "_base64");
-    buf_append_byte(line, '"');
-    if (is_text) {
-        put_escaped(line, shown);
-    } else {
-        char encoded[2 * AUDIT_TEXT_BYTES];
-        base64_encode(encoded, shown.data, shown.len);
-        buf_append(line, encoded, base64_encoded_len(shown.len));
-    }
-    buf_append_byte(line, '"');
-    if (shown.len < text.len) {
-        put_name(line, name, "_bytes");
-        buf_printf(line, "%zu", text.len);
-    }
+    json_append(line, name, json_printable(shown));
+    if (shown.len < text.len)
+        json_append(line, JSON_FORMAT("%s_bytes", name), text.len);
 }
 
 void audit_word(struct buf *line, const char *name, const char *word)
 {
-    put_name(line, name, "");
-    buf_append_byte(line, '"');
-    buf_append_str(line, word);
-    buf_append_byte(line, '"');
+    json_append(line, name, word);
 }
 
 void audit_number(struct buf *line, const char *name, uint64_t number)
 {
-    buf_printf(line, ",\"%s\":%" PRIu64, name, number);
+    json_append(line, name, number);
 }
 
 void audit_id(struct buf *line, const char *name, uint64_t id)
 {
-    buf_printf(line, ",\"%s\":\"%" PRIu64 "\"", name, id);
+    json_append(line, name, json_decimal(id));
 }
 
 static void put_given(struct buf *line, const char *name, struct slice text)
@@ -113,15 +71,19 @@ static bool begin_key(struct keys *k, const char *op)
         k->omitted++;
         return false;
     }
-    buf_append_str(k->line, k->listed++ == 0 ? ",\"keys\":[{" : "},{");
-    audit_word(k->line, "op", op);
+    struct json_writer *w = JSON_INSIDE(k->line, "{");
+    if (k->listed++ == 0)
+        json_fields(w, "keys", JSON_OPEN_ARRAY);
+    else
+        json_end(w);
+    json_begin(w, "op", op);
     return true;
 }
 
 static void end_keys(const struct keys *k)
 {
     if (k->listed > 0)
-        buf_append_str(k->line, "}]");
+        json_finish(JSON_INSIDE(k->line, "[{"));
     if (k->omitted > 0)
         audit_number(k->line, "keys_omitted", k->omitted);
 }
@@ -169,7 +131,7 @@ static void list_step(struct keys *k, const struct txn_step *step, bool nested)
         !list_span(k, kinds[step->kind].op, txn_span_of(step)))
         return;
     if (nested)
-        buf_append_str(k->line, ",\"nested\":true");
+        json_append(k->line, "nested", true);
     else
         audit_word(k->line, "part", txn_part_names[step->part]);
 }
@@ -285,7 +247,7 @@ static void put_member_change(struct buf *line, const struct api_change_request 
     }
     put_given(line, "zone", c->zone);
     if (c->force)
-        buf_append_str(line, ",\"force\":true");
+        json_append(line, "force", true);
 }
 
 static void put_mirror_change(struct buf *line, const struct mirror_step *step,
