@@ -9,6 +9,7 @@
 #include "cmd/raftkv-ctl/startup.h"
 #include "lib/base/cause.h"
 #include "lib/base/clock.h"
+#include "lib/base/json_writer.h"
 #include "lib/base/mem.h"
 #include "lib/json/api.h"
 #include "lib/verify/backup/backup.h"
@@ -106,8 +107,6 @@ static void note(void *self, const struct err *what)
 
 static void print_result(FILE *out, const struct ctl *c, const struct backup_result *r)
 {
-    char digest[HEX128_BYTES], cluster[HEX128_BYTES];
-    struct buf path;
     if (c->output == OUTPUT_TEXT) {
         fprintf(out,
                 "%s: %" PRIu64 " keys at log index %" PRIu64
@@ -123,15 +122,10 @@ static void print_result(FILE *out, const struct ctl *c, const struct backup_res
                          "backup is up to date\n");
         return;
     }
-    buf_init(&path, 1 << 20);
-    json_bytes_member("file", slice_str(r->path), &path);
-    fprintf(out,
-            "{%s,\"bytes\":%" PRIu64 ",\"cluster\":\"%s\",\"index\":%" PRIu64 ",\"keys\":%" PRIu64
-            ",\"digest\":\"%s\",\"from\":\"%s\",\"same\":%zu,\"voters\":%zu,\"confirmed\":%s}\n",
-            (const char *)path.data, r->facts.bytes, hex128(r->facts.cluster_id, cluster),
-            r->facts.index, r->facts.keys, hex128(r->facts.digest, digest), r->from, r->same,
-            r->voters, r->confirmed ? "true" : "false");
-    buf_release(&path);
+    json_line(out, "file", json_bytes(slice_str(r->path)), "bytes", r->facts.bytes, "cluster",
+              r->facts.cluster_id, "index", r->facts.index, "keys", r->facts.keys, "digest",
+              r->facts.digest, "from", r->from, "same", r->same, "voters", r->voters, "confirmed",
+              r->confirmed);
 }
 
 void backup_report(const struct ctl *c, const struct backup_options *how,

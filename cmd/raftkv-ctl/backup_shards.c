@@ -16,6 +16,7 @@
 #include "cmd/raftkv-ctl/shard/shard.h"
 #include "lib/base/clock.h"
 #include "lib/base/durable_file.h"
+#include "lib/base/json_writer.h"
 #include "lib/base/mem.h"
 #include "lib/json/manifest.h"
 #include "lib/verify/backup/backup.h"
@@ -111,20 +112,17 @@ static int fetch_files(struct set *set, const struct survey *v, struct err *err)
 
 static void put_manifest(const struct set *set, struct buf *out)
 {
-    char id[HEX128_BYTES], digest[HEX128_BYTES];
-    buf_append_str(out, "{\"shards\":[");
+    struct json_writer *w = JSON_TO(out);
+    json_begin(w, "shards", JSON_OPEN_ARRAY);
     for (size_t i = 0; i < set->count; i++) {
         const struct backup_facts *f = &set->files[i].facts;
-        buf_printf(out,
-                   "%s{\"file\":\"shard%zu.db\",\"bytes\":%" PRIu64
-                   ",\"cluster\":\"%s\",\"index\":%" PRIu64 ",\"keys\":%" PRIu64
-                   ",\"digest\":\"%s\",\"confirmed\":%s,\"ranges\":",
-                   i > 0 ? "," : "", i + 1, f->bytes, hex128(f->cluster_id, id), f->index, f->keys,
-                   hex128(f->digest, digest), set->files[i].confirmed ? "true" : "false");
-        put_ranges(set->maps[i], f->cluster_id, out);
-        buf_append_byte(out, '}');
+        json_begin(w, "file", JSON_FORMAT("shard%zu.db", i + 1), "bytes", f->bytes, "cluster",
+                   f->cluster_id, "index", f->index, "keys", f->keys, "digest", f->digest,
+                   "confirmed", set->files[i].confirmed);
+        put_ranges(w, set->maps[i], f->cluster_id);
+        json_end(w);
     }
-    buf_append_str(out, "]}\n");
+    json_finish_line(w);
 }
 
 static int write_manifest(const struct set *set, const struct buf *text, struct err *err)

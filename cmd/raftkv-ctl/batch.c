@@ -12,6 +12,7 @@
 #include "cmd/raftkv-ctl/ctl.h"
 #include "lib/base/check.h"
 #include "lib/base/json_text.h"
+#include "lib/base/json_writer.h"
 #include "lib/base/text_file.h"
 #include "lib/client/coordinate.h"
 
@@ -26,10 +27,9 @@ enum {
 struct reading {
     const char *name;
     struct slice text;
-    struct buf *body;
-    struct buf *conditions; /* the elements of all fields "if", separated by commas */
-    bool any;               /* the body has an operation */
-    bool has_ops;           /* the current object has had its field "ops" */
+    struct json_writer *ops;
+    struct json_writer *conditions; /* takes the elements of all fields "if" */
+    bool has_ops;                   /* the current object has had its field "ops" */
     struct err *err;
 };
 
@@ -77,20 +77,13 @@ static struct slice next_value(struct json_text *t)
     return slice_of(from, (size_t)(end - from));
 }
 
-static void begin_op(struct reading *r)
-{
-    ASSERT(!r->any || buf_append_byte(r->body, ',') == 0);
-    r->any = true;
-}
-
 static bool take_op(void *argument, struct json_text *t)
 {
     struct reading *r = argument;
     struct slice op = next_value(t);
     if (api_batch_op_check(op, r->err) != 0)
         return fail_at(r, op.data);
-    begin_op(r);
-    ASSERT(buf_append(r->body, op.data, op.len) == 0);
+    ASSERT(json_write(r->ops, json_raw(op)) == 0);
     return true;
 }
 
@@ -101,8 +94,7 @@ static bool take_condition(void *argument, struct json_text *t)
     const uint8_t *from = skip_blanks(t);
     if (!json_text_skip(t))
         return false;
-    ASSERT(r->conditions->len == 0 || buf_append_byte(r->conditions, ',') == 0);
-    ASSERT(buf_append(r->conditions, from, (size_t)(t->at - from)) == 0);
+    ASSERT(json_write(r->conditions, json_raw(slice_of(from, (size_t)(t->at - from)))) == 0);
     return true;
 }
 
@@ -122,13 +114,8 @@ static bool take_body_field(void *argument, struct json_text *t, struct slice na
 
 static void add_put(struct reading *r, const struct api_item *item)
 {
-    struct slice value =
-        item->value.len ? slice_of(item->value.data, item->value.len) : slice_str("");
-    begin_op(r);
-    ASSERT(buf_append_str(r->body, "{\"op\":\"put\",") == 0 &&
-           json_bytes_member("key", slice_of(item->key.data, item->key.len), r->body) == 0 &&
-           buf_append_byte(r->body, ',') == 0 && json_bytes_member("value", value, r->body) == 0 &&
-           buf_append_byte(r->body, '}') == 0);
+    json_write_object(r->ops, "op", "put", "key", json_bytes(json_contents(&item->key)), "value",
+                      json_bytes(json_contents(&item->value)));
 }
 
 static bool take_page(struct reading *r, struct json_text *t)
@@ -196,20 +183,24 @@ static bool take_all(struct reading *r, struct json_text *t)
 static int collect(const char *name, struct slice text, struct buf *body, struct buf *conditions,
                    struct err *err)
 {
-    struct reading r = {
-        .name = name, .text = text, .body = body, .conditions = conditions, .err = err};
+    struct reading r = {.name = name,
+                        .text = text,
+                        .ops = JSON_TO(body),
+                        .conditions = JSON_TO(conditions),
+                        .err = err};
     struct json_text t;
     struct buf scratch;
     buf_init(&scratch, text.len);
     json_text_init(&t, text, &scratch);
     err->code = 0;
-    ASSERT(buf_append_str(body, "{\"ops\":[") == 0);
+    json_begin(r.ops, "ops", JSON_OPEN_ARRAY);
+    const size_t empty_len = body->len;
     if (!take_all(&r, &t) && err->code == 0)
         err_set(err, ERR_USAGE, "%s, line %" PRIu64 ": bad JSON: %s", name, line_of(&r, t.at),
                 t.why);
-    else if (err->code == 0 && !r.any)
+    else if (err->code == 0 && body->len == empty_len)
         err_set(err, ERR_USAGE, "%s contains no operations", name);
-    ASSERT(buf_append_str(body, "]}") == 0);
+    ASSERT(json_finish(r.ops) == 0);
     buf_release(&scratch);
     return err->code;
 }
@@ -244,14 +235,14 @@ static int compact(struct buf *body, struct buf *writes, struct err *err)
 static int batch_if(struct ctl *c, struct slice conditions, struct slice body, struct slice writes,
                     struct err *err)
 {
-    const size_t lead = strlen("{\"ops\":");
+    static const char pattern[] = "{\"ops\":";
+    const struct slice ops = slice_of(body.data + strlen(pattern), body.len - strlen(pattern) - 1);
     struct command_write first;
     struct buf txn;
     buf_init(&txn, COLLECTED_BYTES);
-    ASSERT(command_write_next(&writes, &first) && buf_append_str(&txn, "{\"if\":[") == 0 &&
-           buf_append(&txn, conditions.data, conditions.len) == 0 &&
-           buf_append_str(&txn, "],\"then\":") == 0 &&
-           buf_append(&txn, body.data + lead, body.len - lead) == 0);
+    ASSERT(command_write_next(&writes, &first) &&
+           json_write_object(JSON_TO(&txn), "if", JSON_ARRAY_OF(json_raw(conditions)), "then",
+                             json_raw(ops)) == 0);
     int code = client_txn_write(c->client, first.key, slice_of(txn.data, txn.len), &c->reply, err);
     buf_release(&txn);
     return code;

@@ -7,6 +7,7 @@
 
 #include "cmd/raftkv-ctl/confirm.h"
 #include "cmd/raftkv-ctl/ctl.h"
+#include "lib/base/json_writer.h"
 #include "lib/base/mem.h"
 #include "lib/net/tls/tls.h"
 
@@ -105,16 +106,16 @@ static void print_text(const struct certs_options *o, const struct certs_result 
         print_subject(&o->subjects[i]);
 }
 
-/* Valid names need no escapes. */
 static void print_json(const struct certs_options *o, const struct certs_result *r)
 {
     char until[TLS_TIME_BYTES];
-    printf("{\"new_authority\":%s,\"valid_until\":\"%s\",\"certificates\":[",
-           r->new_authority ? "true" : "false", tls_time(r->until_s, until));
+    struct json_writer *w = JSON_TO(stdout);
+    json_begin(w, "new_authority", r->new_authority, "valid_until", tls_time(r->until_s, until),
+               "certificates", JSON_OPEN_ARRAY);
     for (size_t i = 0; i < o->subject_count; i++)
-        printf("%s{\"name\":\"%s\",\"role\":\"%s\"}", i ? "," : "", o->subjects[i].name,
-               o->subjects[i].hosts ? "node" : "client");
-    puts("]}");
+        json_write_object(w, "name", o->subjects[i].name, "role",
+                          o->subjects[i].hosts ? "node" : "client");
+    json_finish_line(w);
 }
 
 /* ---- the command ---- */
@@ -148,7 +149,7 @@ static int revoke_name(const struct ctl *c)
     if (code != 0)
         return command_failed(c->command, &err);
     if (c->output == OUTPUT_JSON)
-        printf("{\"revoked\":\"%s\"}\n", revoked);
+        json_line(stdout, "revoked", revoked);
     else
         printf("Revoked the certificates of %s. Give every node the file " CERTS_REVOKED
                " as --tls-crl.\n",

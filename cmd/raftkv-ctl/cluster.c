@@ -13,6 +13,7 @@
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
 #include "lib/base/hash.h"
+#include "lib/base/json_writer.h"
 #include "lib/client/endpoints.h"
 #include "lib/json/api.h"
 #include "lib/json/walk.h"
@@ -242,7 +243,6 @@ static int transfer(struct ctl *c, const char *to)
 {
     struct api_status s;
     struct err err;
-    struct buf body;
     char old[sizeof(s.leader)];
     if (to && !member_name_valid(to, strlen(to)))
         return command_usage(c->command, "\"%.80s\" is not a valid member name or id", to);
@@ -250,11 +250,8 @@ static int transfer(struct ctl *c, const char *to)
     if (status != EXIT_DONE)
         return status;
     memcpy(old, s.leader, sizeof(old));
-    buf_init(&body, LIMIT_NAME_BYTES + 16);
-    ASSERT((to ? buf_printf(&body, "{\"to\":\"%s\"}", to) : buf_append_str(&body, "{}")) == 0);
-    int code = client_change(c->client, CLIENT_POST, "/leader", slice_of(body.data, body.len),
-                             &c->reply, &err);
-    buf_release(&body);
+    int code = client_change(c->client, CLIENT_POST, "/leader",
+                             slice_str(JSON_SHORT("to", JSON_IF(to, to))), &c->reply, &err);
     if (code != 0 && c->reply.outcome == OUTCOME_NOT_APPLIED)
         return ctl_failed(c, code, &err, "transfer");
     if (code == 0)

@@ -14,6 +14,7 @@
 #include "cmd/raftkv-ctl/ctl.h"
 #include "lib/base/complete.h"
 #include "lib/base/durable_file.h"
+#include "lib/base/json_writer.h"
 #include "lib/base/path.h"
 #include "lib/base/secret.h"
 #include "lib/client/auth_options.h"
@@ -40,11 +41,21 @@ static int put_fields(const struct context *x, struct buf *out, struct err *err)
         if (!utf8_valid(value.data, value.len))
             return err_set(err, ERR_USAGE, "--%s: a context can hold only UTF-8",
                            context_fields[i].name);
-        if (value.len > 0 && (buf_append_str(out, i > 0 ? "," : "") != 0 ||
-                              json_bytes_member(context_fields[i].name, value, out) != 0))
+        if (value.len > 0 && json_append(out, context_fields[i].name, value) != 0)
             return err_set(err, ERR_USAGE, "the context is too large");
     }
     return 0;
+}
+
+/* Writes the contents of a context's file. */
+static int put_context(const struct context *x, struct buf *out, struct err *err)
+{
+    struct json_writer *w = JSON_TO(out);
+    json_write(w, JSON_OPEN_OBJECT);
+    const int code = put_fields(x, out, err);
+    if (code == 0 && json_end_line(w) != 0)
+        return err_set(err, ERR_USAGE, "the context is too large");
+    return code;
 }
 
 static int take_options(struct context *x, struct err *err)
@@ -90,7 +101,7 @@ static int write_new(const char *name, const char *path, const struct buf *text,
         return err_set(err, ERR_USAGE, "the context '%s' exists already; remove it first", name);
     if (fd < 0)
         return err_errno(err, ERR_USAGE, errno, "cannot create %s", path);
-    if (dprintf(fd, "{%s}\n", (const char *)text->data) < 0 || !durable_sync_file(fd) ||
+    if (dprintf(fd, "%s", (const char *)text->data) < 0 || !durable_sync_file(fd) ||
         !durable_sync_name(path)) {
         code = err_errno(err, ERR_IO, errno, "cannot write %s", path);
         unlink(path);
@@ -107,7 +118,7 @@ static int add(const struct ctl *, const char *name, struct err *err)
     buf_init(&text, CONTEXT_FILE_BYTES / 2);
     int code = context_file(name, path, err);
     code = code ? code : take_options(&x, err);
-    code = code ? code : put_fields(&x, &text, err);
+    code = code ? code : put_context(&x, &text, err);
     code = code ? code : write_new(name, path, &text, err);
     buf_release(&text);
     if (code == 0 && context_variable_is_set("RAFTKV_TOKEN") && !auth_options.token_file)
@@ -179,9 +190,7 @@ int context_provide(const char *name, const char *endpoints, const char *ca, con
     code = code ? code : context_set(&x, "tls-ca", ca, err);
     code = code ? code : context_set(&x, "token-file", token_file, err);
     code = code ? code : context_set(&x, "endpoints", endpoints, err);
-    code = code ? code : buf_append_byte(&text, '{');
-    code = code ? code : put_fields(&x, &text, err);
-    code = code ? code : buf_append_str(&text, "}\n");
+    code = code ? code : put_context(&x, &text, err);
     if (code == 0) {
         snprintf(directory, sizeof(directory), "%s", path);
         snprintf(temporary, sizeof(temporary), "%s~", path);
@@ -207,8 +216,10 @@ static int list_one(const struct ctl *c, const char *name, struct table *t, stru
     int code = context_load(name, &x, err);
     code = code ? code : put_fields(&x, &text, err);
     if (code == 0 && c->output == OUTPUT_JSON) {
-        printf("{\"name\":\"%s\",\"current\":%s,%s}\n", name, current ? "true" : "false",
-               (const char *)text.data);
+        struct json_writer *w = JSON_TO(stdout);
+        json_begin(w, "name", name, "current", current);
+        json_write(w, json_raw(json_contents(&text)));
+        json_end_line(w);
     } else if (code == 0) {
         table_cell(t, "%s", current ? "*" : " ");
         table_cell(t, "%s", name);

@@ -159,8 +159,8 @@ void terminal_print(struct slice bytes);
 /* ---- watch/handler.c ---- */
 
 void print_event(const struct ctl *c, const struct reply_event *e, bool initial);
-/* `more` has further fields, each after a comma. */
-void print_event_json(const struct reply_event *e, const char *more);
+void print_event_json(const struct reply_event *e, const char *user,
+                      bool initial); /* `user` may be NULL */
 
 /* ---- mirror_print.c ---- */
 

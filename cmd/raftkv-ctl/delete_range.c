@@ -9,6 +9,7 @@
 #include "cmd/raftkv-ctl/spool.h"
 #include "cmd/raftkv-ctl/undo/planning.h"
 #include "cmd/raftkv-ctl/undo/receipt.h"
+#include "lib/base/json_writer.h"
 #include "lib/client/coordinate.h"
 
 /* Deletes the first `keys` keys of the range, or as many as one write takes if that is 0. */
@@ -83,8 +84,7 @@ int delete_range_run(struct ctl *c, const char *prefix, bool must_exist)
     if (code != 0 && deleted > 0)
         ctl_note("delete: %" PRIu64 " keys were deleted before that", deleted);
     else if (code == 0 && c->output == OUTPUT_JSON)
-        printf("{\"deleted\":%" PRIu64 ",\"more\":false,\"version\":%" PRIu64 "}\n", deleted,
-               c->reply.version);
+        json_line(stdout, "deleted", deleted, "more", false, "version", c->reply.version);
     else if (code == 0)
         printf("%" PRIu64 "\n", deleted);
     /* A script that gives --yes may capture both streams, and expects only the number. It can

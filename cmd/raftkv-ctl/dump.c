@@ -10,6 +10,7 @@
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
+#include "lib/json/api_write.h"
 #include "lib/json/client_items.h"
 #include "lib/json/item_stream.h"
 
@@ -79,9 +80,11 @@ static int print_items(struct ctl *c, const struct api_page *page, struct lease_
         if (item.lease > 0 && (code = find_end(c, &item, ends, &end_ms, err)) != 0)
             break;
         buf_clear(&line);
-        ASSERT(buf_append_byte(&line, '{') == 0 && reply_item_encode(&item, &line) == 0);
-        ASSERT(end_ms == END_UNKNOWN || buf_printf(&line, ",\"expires\":%" PRIu64, end_ms) == 0);
-        ASSERT(buf_append_byte(&line, '}') == 0);
+        struct json_writer *w = JSON_TO(&line);
+        json_write(w, JSON_OPEN_OBJECT);
+        reply_item_fields(w, &item);
+        json_fields(w, "expires", JSON_IF(end_ms != END_UNKNOWN, end_ms));
+        ASSERT(json_end(w) == 0);
         if (progress->keys > 0)
             end_line(progress->keys, false);
         fwrite(line.data, 1, line.len, stdout);

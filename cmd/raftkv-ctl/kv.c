@@ -12,6 +12,7 @@
 #include "cmd/raftkv-ctl/lease/register.h"
 #include "cmd/raftkv-ctl/undo/when.h"
 #include "lib/base/check.h"
+#include "lib/base/json_writer.h"
 #include "lib/base/limits.h"
 #include "lib/client/coordinate.h"
 #include "lib/kv/lease/lease.h"
@@ -236,11 +237,8 @@ static void use_default(struct buf *body, const char *key, bool raw)
     if (raw)
         ASSERT(buf_append_str(body, get_default) == 0);
     else
-        ASSERT(buf_append_byte(body, '{') == 0 &&
-               json_bytes_member("key", slice_str(key), body) == 0 &&
-               buf_append_byte(body, ',') == 0 &&
-               json_bytes_member("value", slice_str(get_default), body) == 0 &&
-               buf_append_str(body, ",\"version\":0}") == 0);
+        ASSERT(json_write_object(JSON_TO(body), "key", json_bytes(slice_str(key)), "value",
+                                 json_bytes(slice_str(get_default)), "version", 0U) == 0);
 }
 
 static int run_get(struct ctl *c, int, const char *const *argv)

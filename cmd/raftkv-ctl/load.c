@@ -7,6 +7,7 @@
 #include "cmd/raftkv-ctl/item_decoder.h"
 #include "cmd/raftkv-ctl/load_queue.h"
 #include "lib/base/clock.h"
+#include "lib/base/json_writer.h"
 #include "lib/base/text_file.h"
 #include "lib/kv/lease/lease.h"
 
@@ -296,8 +297,8 @@ static int report(struct load *l, const char *name, int code, const struct err *
             ctl_note("load: the first %" PRIu64 " lines, with %" PRIu64 " keys, were written",
                      l->outcome.written, l->outcome.progress.keys);
     } else if (l->c->output == OUTPUT_JSON) {
-        printf("{\"keys\":%" PRIu64 ",\"skipped\":%" PRIu64 ",\"expired\":%" PRIu64 "}\n",
-               l->outcome.progress.keys, l->untimed + l->outcome.occupied, l->expired);
+        json_line(stdout, "keys", l->outcome.progress.keys, "skipped",
+                  l->untimed + l->outcome.occupied, "expired", l->expired);
     } else {
         printf("%" PRIu64 "\n", l->outcome.progress.keys);
     }

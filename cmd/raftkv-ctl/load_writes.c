@@ -6,6 +6,7 @@
 
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
+#include "lib/base/json_writer.h"
 #include "lib/client/coordinate.h"
 #include "lib/kv/lease/lease.h"
 
@@ -31,14 +32,13 @@ static int read_keys(struct ctl *c, const struct slice *keys, size_t count, stru
 {
     struct buf body;
     buf_init(&body, count * (API_BATCH_OP_BYTES + 6 * (size_t)LIMIT_KEY_BYTES));
-    int code = 0;
-    for (size_t i = 0; code == 0 && i < count; i++) {
-        code = buf_append_str(&body, i == 0 ? "{\"then\":[{\"op\":\"get\"," : "},{\"op\":\"get\",");
-        code = code ? code : json_bytes_member("key", keys[i], &body);
-    }
-    code = code ? code : buf_append_str(&body, "}]}");
-    code = code ? err_set(err, ERR_TOO_LARGE, "the key is too long")
-                : client_txn(c->client, slice_of(body.data, body.len), &c->reply, found, err);
+    struct json_writer *w = JSON_TO(&body);
+    json_begin(w, "then", JSON_OPEN_ARRAY);
+    for (size_t i = 0; i < count; i++)
+        json_write_object(w, "op", "get", "key", json_bytes(keys[i]));
+    int code = json_finish(w)
+                   ? err_set(err, ERR_TOO_LARGE, "the key is too long")
+                   : client_txn(c->client, slice_of(body.data, body.len), &c->reply, found, err);
     buf_release(&body);
     if (code != 0 || found->count == count)
         return code;
@@ -112,52 +112,43 @@ static int send_one(struct load_target *t, struct slice writes, const struct loa
 
 /* ---- several keys ---- */
 
-static int encode_conditions(struct slice writes, const struct load_terms *terms, struct buf *out)
+static void put_conditions(struct json_writer *w, struct slice writes,
+                           const struct load_terms *terms)
 {
-    struct command_write w;
-    int code = 0;
     bool any = false;
-    for (; code == 0 && command_write_next(&writes, &w); terms++) {
+    for (struct command_write write; command_write_next(&writes, &write); terms++) {
         if (terms->condition == CONDITION_NONE)
             continue;
-        code = buf_append_str(out, any ? ",{" : "\"if\":[{");
-        code = code ? code : json_bytes_member("key", w.key, out);
-        if (code == 0)
-            code = terms->version > 0 ? buf_printf(out, ",\"version\":%" PRIu64 "}", terms->version)
-                                      : buf_append_str(out, ",\"absent\":true}");
+        if (!any)
+            json_fields(w, "if", JSON_OPEN_ARRAY);
+        json_write_object(w, "key", json_bytes(write.key), "version",
+                          JSON_IF_NONZERO(terms->version), "absent",
+                          JSON_IF_TRUE(terms->version == 0));
         any = true;
     }
-    return code || !any ? code : buf_append_str(out, "],");
-}
-
-static int encode_put(const struct command_write *w, struct client_life life, struct buf *out)
-{
-    int code = buf_append_str(out, "{\"op\":\"put\",");
-    if (code == 0 && life.ttl_ms > 0)
-        code = buf_printf(out, "\"ttl\":\"%" PRIu64 "ms\",", life.ttl_ms);
-    if (code == 0 && life.lease > 0)
-        code = buf_printf(out, "\"lease\":\"%" PRIu64 "\",", life.lease);
-    code = code ? code : json_bytes_member("key", w->key, out);
-    code = code ? code : buf_append_byte(out, ',');
-    code = code ? code : json_bytes_member("value", w->value, out);
-    return code ? code : buf_append_byte(out, '}');
+    if (any)
+        json_end(w);
 }
 
 /* A batch cannot give a key a TTL, but a transaction can. */
 static int send_transaction(struct load_target *t, struct slice writes,
                             const struct load_terms *terms, struct buf *body, struct err *err)
 {
-    struct command_write w = {.op = COMMAND_PUT};
-    int code = buf_append_byte(body, '{');
-    code = code ? code : encode_conditions(writes, terms, body);
-    for (size_t i = 0; code == 0 && command_write_next(&writes, &w); i++) {
-        code = buf_append_str(body, i == 0 ? "\"then\":[" : ",");
-        code = code ? code : encode_put(&w, life_of(t, &terms[i]), body);
+    struct command_write write = {.op = COMMAND_PUT};
+    struct json_writer *w = JSON_TO(body);
+    json_write(w, JSON_OPEN_OBJECT);
+    put_conditions(w, writes, terms);
+    json_fields(w, "then", JSON_OPEN_ARRAY);
+    for (; command_write_next(&writes, &write); terms++) {
+        const struct client_life life = life_of(t, terms);
+        json_write_object(w, "op", "put", "ttl",
+                          JSON_IF(life.ttl_ms, JSON_FORMAT("%" PRIu64 "ms", life.ttl_ms)), "lease",
+                          JSON_IF(life.lease, json_decimal(life.lease)), "key",
+                          json_bytes(write.key), "value", json_bytes(write.value));
     }
-    code = code ? code : buf_append_str(body, "]}");
+    const int code = json_finish(w);
     return code ? code
-                : client_txn_write(t->c->client, w.key, slice_of(body->data, body->len),
-                                   &t->c->reply, err);
+                : client_txn_write(t->c->client, write.key, json_contents(body), &t->c->reply, err);
 }
 
 /* A late retry has no results. The next key of each group then begins another lease, which ends at the same time. */

@@ -3,6 +3,7 @@
 
 #include "cmd/raftkv-ctl/archive/subcommands.h"
 #include "lib/archive/health.h"
+#include "lib/base/json_writer.h"
 
 static int accept_loss(struct archive_access *a, const struct inventory *v, const struct line *l,
                        const struct err *loss, struct err *err)
@@ -20,8 +21,7 @@ static int accept_loss(struct archive_access *a, const struct inventory *v, cons
                            : "remove the line's folder when it is no longer needed");
     const int code = archive_write_record(&a->archive, &border, err);
     if (code == 0 && a->ctl->output == OUTPUT_JSON)
-        printf("{\"line\":\"%s\",\"loss\":\"%s\",\"from_ms\":%llu}\n", l->name, loss->text,
-               (unsigned long long)border.latest_ms);
+        json_line(stdout, "line", l->name, "loss", loss->text, "from_ms", border.latest_ms);
     else if (code == 0 && border_follows_fork(&border, l))
         printf("line %s: %s; this no longer raises the alert, and the line is kept\n", l->name,
                loss->text);

@@ -7,6 +7,7 @@
 #include "lib/archive/archiver/archiver.h"
 #include "lib/archive/settings.h"
 #include "lib/base/budget.h"
+#include "lib/base/json_writer.h"
 
 #define HOUR_MS UINT64_C(3600000)
 #define YEAR_MS (366 * (24 * HOUR_MS))
@@ -123,7 +124,7 @@ static int print_key(const struct ctl *c)
         return ctl_failed(c, ERR_USAGE, &err, "key");
     archive_key_generate(key);
     if (c->output == OUTPUT_JSON)
-        printf("{\"key\":\"%s\"}\n", key);
+        json_line(stdout, "key", key);
     else
         puts(key);
     return EXIT_DONE;
@@ -139,7 +140,10 @@ static int preview_retention(struct archive_access *a, struct err *err)
         const struct archive_settings stored = settings_listed(&v);
         settings_describe_expiry(&v, settings_retention(&stored, archiving.retention, &v), &expiry);
         access_clear(a);
-        printf(a->ctl->output == OUTPUT_JSON ? "{\"retention\":\"%s\"}\n" : "%s\n", expiry.text);
+        if (a->ctl->output == OUTPUT_JSON)
+            json_line(stdout, "retention", expiry.text);
+        else
+            puts(expiry.text);
     }
     inventory_release(&v);
     return code;

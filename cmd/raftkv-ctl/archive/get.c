@@ -12,6 +12,7 @@
 #include "cmd/raftkv-ctl/shard/shard.h"
 #include "lib/archive/extract.h"
 #include "lib/base/durable_file.h"
+#include "lib/base/json_writer.h"
 #include "lib/base/mem.h"
 #include "lib/base/path.h"
 #include "lib/base/text_file.h"
@@ -68,20 +69,14 @@ static int deliver(const struct extracted *s, const char *path, struct err *err)
 
 static void print_state(const struct ctl *c, const struct extracted *s, const char *path)
 {
-    char time[HISTORY_POINT_TEXT_BYTES], digest[HEX128_BYTES];
-    struct buf file;
-    if (c->output == OUTPUT_TEXT) {
+    char time[HISTORY_POINT_TEXT_BYTES];
+    if (c->output == OUTPUT_TEXT)
         printf("%s: %" PRIu64 " keys at version %" PRIu64 ", as of %s, from line %s\n", path,
                s->facts.keys, s->version, shown_time(s->time_ms, time), s->line->name);
-        return;
-    }
-    buf_init(&file, ITEM_JSON_BYTES);
-    json_bytes_member("file", slice_str(path), &file);
-    printf("{%s,\"bytes\":%" PRIu64 ",\"line\":\"%s\",\"version\":%" PRIu64 ",\"time_ms\":%" PRIu64
-           ",\"index\":%" PRIu64 ",\"keys\":%" PRIu64 ",\"digest\":\"%s\"}\n",
-           (const char *)file.data, s->facts.bytes, s->line->name, s->version, s->time_ms,
-           s->facts.index, s->facts.keys, hex128(s->facts.digest, digest));
-    buf_release(&file);
+    else
+        json_line(stdout, "file", json_bytes(slice_str(path)), "bytes", s->facts.bytes, "line",
+                  s->line->name, "version", s->version, "time_ms", s->time_ms, "index",
+                  s->facts.index, "keys", s->facts.keys, "digest", s->facts.digest);
 }
 
 static int deliver_file(const struct ctl *c, const struct destination *d, const struct extracted *s,

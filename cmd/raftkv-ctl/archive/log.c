@@ -7,11 +7,11 @@
 #include "lib/archive/health.h"
 #include "lib/archive/log_overlap.h"
 #include "lib/base/clock.h"
+#include "lib/base/json_writer.h"
 
 struct printer {
     struct archive_access *access;
     const struct line *line;
-    struct buf json;
 };
 
 static int print_change(void *printer, const struct archived_change *c, struct err *err)
@@ -20,13 +20,8 @@ static int print_change(void *printer, const struct archived_change *c, struct e
     char time[HISTORY_POINT_TEXT_BYTES];
     access_clear(p->access);
     if (p->access->ctl->output == OUTPUT_JSON) {
-        buf_clear(&p->json);
-        json_bytes_member("user", slice_str(c->user), &p->json);
-        buf_append_byte(&p->json, ',');
-        json_bytes_member("key", c->key, &p->json);
-        printf("{\"line\":\"%s\",\"version\":%" PRIu64 ",\"timestamp\":%" PRIu64
-               ",\"op\":\"%s\",%s}\n",
-               p->line->name, c->version, c->time_ms, c->op, (const char *)p->json.data);
+        json_line(stdout, "line", p->line->name, "version", c->version, "timestamp", c->time_ms,
+                  "op", c->op, "user", json_bytes(slice_str(c->user)), "key", json_bytes(c->key));
     } else {
         printf("%" PRIu64 "\t%s\t", c->version, shown_time(c->time_ms, time));
         print_escaped(slice_str(*c->user ? c->user : "-"));
@@ -156,10 +151,8 @@ int archive_log(struct archive_access *a, struct inventory *v, struct err *err)
         history_point_is_time(request.from) == history_point_is_time(request.to))
         return err_set(err, ERR_USAGE, "--from is later than --to");
     int code = log_overlap_resolve_forks(&a->archive, v, err);
-    buf_init(&p.json, ITEM_JSON_BYTES);
     for (p.line = v->lines; code == 0 && p.line < v->lines + v->line_count; p.line++)
         code = print_line(&p, &request, &windows, err);
-    buf_release(&p.json);
     code = code ? code : refuse_omissions(v, &request, err);
     if (code == 0 && windows == 0)
         return err_set(err, ERR_COMPACTED,

@@ -7,6 +7,7 @@
 #include "cmd/raftkv-ctl/archive/subcommands.h"
 #include "lib/archive/settings.h"
 #include "lib/base/clock.h"
+#include "lib/base/json_writer.h"
 
 enum { SKEW_MS = 60000 };
 
@@ -91,32 +92,28 @@ static void print_text(const struct line_report *r, const struct archive_keys *k
     printf("\n  size      %.1f MB in %" PRIu64 " objects\n", (double)r->bytes / 1e6, r->objects);
 }
 
-/* The text of damage that a listing shows has only names of objects and numbers, so it needs no escapes. */
-static void print_json(const struct line_report *r)
+static void print_json(struct json_writer *json, const struct line_report *r)
 {
     const struct line *l = r->line;
-    printf("{\"line\":\"%s\",\"windows\":[", l->name);
+    json_begin(json, "line", l->name, "windows", JSON_OPEN_ARRAY);
     for (const struct window *w = l->windows; w < l->windows + l->window_count; w++)
-        printf("%s{\"first_version\":%" PRIu64 ",\"last_version\":%" PRIu64 ",\"from_ms\":%" PRIu64
-               ",\"until_ms\":%" PRIu64 ",\"bases\":%zu,\"log\":%s}",
-               w > l->windows ? "," : "", w->bases.at->version, w->last_version,
-               w->bases.at->latest_ms, w->until_ms, w->bases.count, has_log(w) ? "true" : "false");
-    fputs("],\"keys\":[", stdout);
+        json_write_object(json, "first_version", w->bases.at->version, "last_version",
+                          w->last_version, "from_ms", w->bases.at->latest_ms, "until_ms",
+                          w->until_ms, "bases", w->bases.count, "log", has_log(w));
+    json_end(json);
+    json_fields(json, "keys", JSON_OPEN_ARRAY);
     for (size_t i = 0; i < r->key_count; i++)
-        printf("%s\"%08" PRIx32 "\"", i > 0 ? "," : "", r->keys[i]);
-    printf("],\"objects\":%" PRIu64 ",\"bytes\":%" PRIu64, r->objects, r->bytes);
-    if (r->gap_after)
-        printf(",\"gap_from_ms\":%" PRIu64, r->gap_after->until_ms);
-    if (l->forks.count > 0)
-        printf(",\"fork_entry\":%" PRIu64, l->forks.at->index);
+        json_write(json, JSON_FORMAT("%08" PRIx32, r->keys[i]));
+    json_end(json);
+    json_fields(json, "objects", r->objects, "bytes", r->bytes, "gap_from_ms",
+                JSON_IF(r->gap_after, r->gap_after->until_ms), "fork_entry",
+                JSON_IF(l->forks.count > 0, l->forks.at->index));
     if (r->judged)
-        printf(",\"%s\":%" PRIu64, r->judged->verdict >= BASE_FAILED ? "failed_ms" : "verified_ms",
-               r->judged->latest_ms);
-    if (l->damage.code != 0)
-        printf(",\"%s\":\"%s\"", r->is_past ? "past_loss" : "damage", l->damage.text);
-    if (r->problem.code != 0)
-        printf(",\"problem\":\"%s\"", r->problem.text);
-    putchar('}');
+        json_fields(json, r->judged->verdict >= BASE_FAILED ? "failed_ms" : "verified_ms",
+                    r->judged->latest_ms);
+    json_fields(json, r->is_past ? "past_loss" : "damage", JSON_IF(l->damage.code, l->damage.text),
+                "problem", JSON_IF(r->problem.code, r->problem.text));
+    json_end(json);
 }
 
 /* A time in the future is that of a wrong clock. */
@@ -146,19 +143,22 @@ static uint64_t newest_ms(const struct inventory *v, uint64_t now_ms)
     return MIN(newest, oldest_current);
 }
 
-static void print_settings(const struct inventory *v, bool json, uint64_t age_ms)
+/* `json` is NULL for output as text, and is otherwise inside the array of lines. */
+static void print_settings(const struct inventory *v, struct json_writer *json, uint64_t age_ms)
 {
     const struct archive_settings s = settings_listed(v);
     char text[RETENTION_TEXT_BYTES];
-    if (json)
-        printf("],\"age_ms\":%" PRIu64, age_ms);
-    if (json && s.number > 0)
-        printf(",\"id\":\"%016" PRIx64 "\",\"keep_ms\":%" PRIu64 ",\"keep_daily\":%" PRIu64, s.id,
-               s.retention.keep_ms, s.retention.keep_daily);
-    else if (s.number > 0)
+    if (json) {
+        json_end(json);
+        json_fields(json, "age_ms", age_ms);
+        if (s.number > 0)
+            json_fields(json, "id", json_hex64(s.id), "keep_ms", s.retention.keep_ms, "keep_daily",
+                        s.retention.keep_daily);
+        json_end_line(json);
+    } else if (s.number > 0) {
         printf("\narchive %016" PRIx64 "\n  retention %s\n", s.id,
                retention_text(s.retention, text));
-    fputs(json ? "}\n" : "", stdout);
+    }
 }
 
 /* A line that never got a base has promised nothing, unless it is the latest one. */
@@ -176,7 +176,7 @@ static void note_failure(const struct inventory *v, const struct line_report *r,
 
 int archive_status(struct archive_access *a, struct inventory *v, struct err *err)
 {
-    const bool json = a->ctl->output == OUTPUT_JSON;
+    struct json_writer *json = a->ctl->output == OUTPUT_JSON ? JSON_TO(stdout) : nullptr;
     const uint64_t now_ms = clock_wall_ms(), until_ms = newest_ms(v, now_ms),
                    age_ms = now_ms - MIN(until_ms, now_ms);
     const struct window *previous = nullptr;
@@ -185,13 +185,14 @@ int archive_status(struct archive_access *a, struct inventory *v, struct err *er
     char time[HISTORY_POINT_TEXT_BYTES];
     err->code = 0;
     access_clear(a);
-    fputs(json ? "{\"lines\":[" : "", stdout);
+    if (json)
+        json_begin(json, "lines", JSON_OPEN_ARRAY);
     for (const struct line *l = v->lines; l < v->lines + v->line_count; l++) {
         report_init(&report, v, l, previous);
-        if (l > v->lines)
-            putchar(json ? ',' : '\n');
+        if (!json && l > v->lines)
+            putchar('\n');
         if (json)
-            print_json(&report);
+            print_json(json, &report);
         else
             print_text(&report, &a->keys);
         note_failure(v, &report, err);

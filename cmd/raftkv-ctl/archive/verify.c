@@ -5,14 +5,14 @@
 #include "cmd/raftkv-ctl/archive/subcommands.h"
 #include "lib/archive/health.h"
 #include "lib/archive/verification.h"
+#include "lib/base/json_writer.h"
 
 static void print_result(const struct ctl *c, const struct line *l, const struct verification *r,
                          bool is_past)
 {
     if (c->output == OUTPUT_JSON)
-        printf("{\"line\":\"%s\",\"faults\":%" PRIu64 ",\"bases\":%" PRIu64 ",\"compared\":%" PRIu64
-               ",\"entries\":%" PRIu64 "}\n",
-               l->name, r->faults, r->bases, r->compared, r->entries);
+        json_line(stdout, "line", l->name, "faults", r->faults, "bases", r->bases, "compared",
+                  r->compared, "entries", r->entries);
     else
         printf("line %s: %s; bases read: %" PRIu64 ", reproduced by replay: %" PRIu64
                ", entries replayed: %" PRIu64 "\n",

@@ -7,6 +7,7 @@
 #include "cmd/raftkv-ctl/archive/subcommands.h"
 #include "cmd/raftkv-ctl/mirror/mirror.h"
 #include "lib/archive/settings.h"
+#include "lib/base/json_writer.h"
 #include "lib/client/log_read.h"
 #include "lib/doctor/survey.h"
 
@@ -98,11 +99,10 @@ int archive_withdraw(struct archive_access *a, struct err *err)
         code = withdraw_at_other_shards(&how, client, id, &reply, err);
         code = code ? code : client_archive_withdraw(client, id, &reply, err);
     }
-    if (code == 0)
-        printf(a->ctl->output == OUTPUT_JSON ? "{\"id\":\"%016" PRIx64 "\",\"withdrawn\":true}\n"
-                                             : "archive %016" PRIx64
-                                               " is withdrawn until its archiver runs again\n",
-               id);
+    if (code == 0 && a->ctl->output == OUTPUT_JSON)
+        json_line(stdout, "id", json_hex64(id), "withdrawn", true);
+    else if (code == 0)
+        printf("archive %016" PRIx64 " is withdrawn until its archiver runs again\n", id);
     client_free(client);
     client_reply_release(&reply);
     return code;

@@ -11,6 +11,7 @@
 #include "cmd/raftkv-ctl/secret_output.h"
 #include "lib/base/check.h"
 #include "lib/base/hash.h"
+#include "lib/base/json_writer.h"
 #include "lib/client/auth_options.h"
 
 enum { BODY_BYTES = 16 * AUTH_BOUND_BYTES };
@@ -44,8 +45,7 @@ static uint64_t token_ttl_ms;
 
 static void put_field(struct buf *body, const char *name, const char *text)
 {
-    ASSERT(buf_append_str(body, body->len > 1 ? "," : "") == 0 &&
-           json_bytes_member(name, slice_str(text), body) == 0);
+    ASSERT(json_append(body, name, json_bytes(slice_str(text))) == 0);
 }
 
 static int no_fields(const struct ctl *, const char *const *, struct buf *, struct err *)
@@ -87,7 +87,7 @@ static int password_fields(const struct ctl *, const char *const *argv, struct b
 {
     struct credentials new = {.user = ""};
     if (no_password && !new_password_file)
-        return buf_append_str(body, "\"password\":null");
+        return json_append(body, "password", nullptr);
     const int code = read_new_password(argv[0], &new, err);
     if (code == 0)
         put_field(body, "password", new.secret);
@@ -420,10 +420,11 @@ static int change(struct ctl *c, const struct verb *v, const char *const *argv, 
     struct client_auth_change request = {.method = v->method, .path = v->path, .names = argv};
     struct err err;
     if (v->fields) {
-        ASSERT(buf_append_str(body, "{") == 0);
+        struct json_writer *w = JSON_TO(body);
+        json_write(w, JSON_OPEN_OBJECT);
         if (v->fields(c, argv, body, &err) != 0)
             return command_usage(c->command, "%s", err.text);
-        ASSERT(buf_append_str(body, "}") == 0);
+        ASSERT(json_end(w) == 0);
         request.body = slice_of(body->data, body->len);
     }
     int code = confirm_removal(v, &err);

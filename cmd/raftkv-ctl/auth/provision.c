@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "lib/base/check.h"
+#include "lib/base/json_writer.h"
 #include "lib/base/secret.h"
 #include "lib/client/auth.h"
 
@@ -23,11 +24,11 @@ static int post(struct ctl *c, struct client_auth_change change, const struct fi
 {
     struct buf body;
     buf_init(&body, BODY_BYTES);
-    ASSERT(buf_append_byte(&body, '{') == 0);
+    struct json_writer *w = JSON_TO(&body);
+    json_write(w, JSON_OPEN_OBJECT);
     for (const struct field *f = fields; f->value; f++)
-        ASSERT(buf_append_str(&body, f > fields ? "," : "") == 0 &&
-               json_bytes_member(f->name, slice_str(f->value), &body) == 0);
-    ASSERT(buf_append_byte(&body, '}') == 0);
+        json_fields(w, f->name, json_bytes(slice_str(f->value)));
+    ASSERT(json_end(w) == 0);
     change.method = "POST";
     change.body = slice_of(body.data, body.len);
     const int code = client_auth_change(c->client, &change, &c->reply, err);

@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "lib/base/clock.h"
+#include "lib/base/json_writer.h"
 #include "lib/base/mem.h"
 #include "lib/base/opt.h"
 #include "lib/base/prng.h"
@@ -285,14 +286,13 @@ static int check_target(struct import *im, struct mark *mark)
 /* The target of an earlier import may have served clients, so the source's revision is not enough. */
 static int advance(struct import *im, struct mark *mark)
 {
-    char body[48];
     kv_version revision = (uint64_t)im->revision, above = (revision / MARGIN + 2) * MARGIN - 1;
     int code =
         version_jump_choose(clock_wall_ms(), revision,
                             above > above_version ? above : above_version, &mark->begins, &im->err);
     if (code != 0)
         return code;
-    snprintf(body, sizeof(body), "{\"version\":%" PRIu64 "}", mark->begins);
+    const char *body = JSON_SHORT("version", mark->begins);
     curl_setup_tls(im->target.tls);
     const uint64_t start_us = clock_now_us();
     do
@@ -349,10 +349,9 @@ static int report(const struct import *im, bool changed)
     uint64_t keys = im->keys - im->orphans;
     int64_t shortest_s = INT64_MAX;
     if (im->c->output == OUTPUT_JSON)
-        printf("{\"keys\":%" PRIu64 ",\"leases\":%zu,\"written\":%" PRIu64 ",\"deleted\":%" PRIu64
-               ",\"source_revision\":%" PRId64 ",\"version\":%" PRId64 ",\"source_changed\":%s}\n",
-               keys, im->lease_count, im->written, im->deleted, im->revision, im->mark_revision,
-               changed ? "true" : "false");
+        json_line(stdout, "keys", keys, "leases", im->lease_count, "written", im->written,
+                  "deleted", im->deleted, "source_revision", im->revision, "version",
+                  im->mark_revision, "source_changed", changed);
     else
         printf("verified %" PRIu64 " keys and %zu leases of revision %" PRId64 "; wrote %" PRIu64
                " keys and deleted %" PRIu64 "; the target is at version %" PRId64 "\n",

@@ -8,6 +8,7 @@
 #include "cmd/raftkv-ctl/init/init.h"
 #include "lib/archive/keys.h"
 #include "lib/base/durable_file.h"
+#include "lib/base/json_writer.h"
 #include "lib/json/config.h"
 #include "lib/net/tls/certs.h"
 #include "lib/net/url.h"
@@ -261,10 +262,12 @@ static int write_prometheus(struct init *in, struct err *err)
                "      - files: [%s/targets.json]\n",
                own, in->plan.name, own, own, own);
     put(&f, "prometheus.yml");
+    struct json_writer *w = JSON_TO(&f.text, .spaced = true);
+    json_write(w, JSON_OPEN_ARRAY);
+    json_begin(w, "targets", JSON_OPEN_ARRAY);
     for (size_t i = 0; i < in->plan.node_count; i++)
-        buf_printf(&f.text, "%s\"%s\"", i > 0 ? ", " : "[{\"targets\": [",
-                   init_node_url(&in->plan.nodes[i], url) + strlen(URL_PREFIX_TLS));
-    buf_append_str(&f.text, "]}]\n");
+        json_write(w, init_node_url(&in->plan.nodes[i], url) + strlen(URL_PREFIX_TLS));
+    json_finish_line(w);
     put(&f, "targets.json");
     buf_append(&f.text, alerts, sizeof(alerts));
     put(&f, "alerts.yml");

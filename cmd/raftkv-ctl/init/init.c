@@ -14,6 +14,7 @@
 #include "cmd/raftkv-ctl/confirm.h"
 #include "cmd/raftkv-ctl/context.h"
 #include "lib/base/durable_file.h"
+#include "lib/base/json_writer.h"
 #include "lib/base/mem.h"
 #include "lib/base/prng.h"
 #include "lib/net/tls/certs.h"
@@ -304,21 +305,26 @@ static void print_result(const struct init *in, const char *context_note)
         "Step 1 of 3. Give ca.crt to all clients too, and then repeat --new-authority.",
         "Step 2 of 3. Then repeat --new-authority."};
     const bool json = in->ctl->output == OUTPUT_JSON;
-    const char *before =
-        json ? "{\"changed\":[" : "Copy these folders to their machines, and run install in each:";
-    fputs(json || in->changed.len > 0 ? before : "No folder has changed.", stdout);
+    struct json_writer *w = JSON_TO(stdout);
+    if (json)
+        json_begin(w, "changed", JSON_OPEN_ARRAY);
+    else
+        fputs(in->changed.len > 0 ? "Copy these folders to their machines, and run install in each:"
+                                  : "No folder has changed.",
+              stdout);
     for (size_t at = 0; at < in->changed.len;) {
         const char *name = (const char *)in->changed.data + at;
         /* The installers of these two need the tokens of --finish. */
         const bool is_service =
             strcmp(name, INIT_ARCHIVER) == 0 || strcmp(name, INIT_PROMETHEUS) == 0;
         if (json)
-            printf("%s\"%s\"", at > 0 ? "," : "", name);
+            json_write(w, name);
         else if (!is_service || has_formed(&in->plan))
             printf("\n  %s/%s", in->shown, name);
         at += strlen(name) + 1;
     }
-    puts(json ? "]}" : "");
+    json_finish(w);
+    putchar('\n');
     if (json)
         return;
     if (!has_formed(&in->plan))

@@ -8,6 +8,7 @@
 #include "lib/base/check.h"
 #include "lib/base/hash.h"
 #include "lib/base/mem.h"
+#include "lib/json/api_write.h"
 
 struct replay_key {
     struct reply_item item; /* its last lost write, without a value for a delete */
@@ -117,28 +118,21 @@ static bool needs_write(const struct replay_key *k)
     return k->item.has_value || (k->common_version != 0 && !(k->expired && k->had_lease));
 }
 
-static void print_element(const char *lead, const struct reply_item *item)
-{
-    struct buf fields;
-    buf_init(&fields, ITEM_JSON_BYTES);
-    ASSERT(reply_item_encode(item, &fields) == 0);
-    printf("%s%s", lead, (const char *)fields.data);
-    buf_release(&fields);
-}
-
 static void print_line(struct replay_key *const *keys, size_t count)
 {
+    struct json_writer *w = JSON_TO(stdout);
+    json_begin(w, "if", JSON_OPEN_ARRAY);
+    for (size_t i = 0; i < count; i++)
+        json_write_object(w, "key", json_bytes(json_contents(&keys[i]->item.key)), "version",
+                          keys[i]->common_version);
+    json_end(w);
+    json_fields(w, "ops", JSON_OPEN_ARRAY);
     for (size_t i = 0; i < count; i++) {
-        print_element(i == 0 ? "{\"if\":[{" : ",{", &(struct reply_item){.key = keys[i]->item.key});
-        printf(",\"version\":%" PRIu64 "}", keys[i]->common_version);
+        json_begin(w, "op", keys[i]->item.has_value ? "put" : "delete");
+        reply_item_fields(w, &keys[i]->item);
+        json_end(w);
     }
-    for (size_t i = 0; i < count; i++) {
-        fputs(i == 0 ? "],\"ops\":[" : ",", stdout);
-        print_element(keys[i]->item.has_value ? "{\"op\":\"put\"," : "{\"op\":\"delete\",",
-                      &keys[i]->item);
-        putchar('}');
-    }
-    puts("]}");
+    json_finish_line(w);
 }
 
 /* Returns the number of keys in the next line. The condition repeats each key. */

@@ -62,8 +62,9 @@ int shard_cancel_at(struct ctl *c, struct shard *s, uint64_t id, bool force, str
 
 /* ---- shard_print.c ---- */
 
-/* Appends the ranges of the map that belong to `owner`, as a JSON array. */
-void put_ranges(const struct shard_map *map, struct digest owner, struct buf *out);
+/* Writes the field "ranges" with the ranges of the map that belong to `owner`. */
+struct json_writer;
+void put_ranges(struct json_writer *w, const struct shard_map *map, struct digest owner);
 /* Returns the value of raftkv_NAME in the text of GET /metrics, or 0. */
 double shard_metric(const struct buf *text, const char *name);
 void shard_print_json(const struct shard *s);

@@ -7,6 +7,7 @@
 #include "cmd/raftkv-ctl/shard/shard.h"
 #include "lib/base/clock.h"
 #include "lib/base/mem.h"
+#include "lib/json/api_write.h"
 
 enum { SAMPLE_US = 500000, JSON_BYTES = 4 << 20 };
 
@@ -15,24 +16,17 @@ static bool begins_run(const struct shard_map *map, const struct shard_row *row)
     return row == map->rows || !digest_equal(row[-1].owner, row->owner);
 }
 
-void put_ranges(const struct shard_map *map, struct digest owner, struct buf *out)
+void put_ranges(struct json_writer *w, const struct shard_map *map, struct digest owner)
 {
-    const char *lead = "{";
-    buf_append_byte(out, '[');
+    json_fields(w, "ranges", JSON_OPEN_ARRAY);
     for (const struct shard_row *row = map->rows; row < map->rows + map->row_count; row++) {
         if (!digest_equal(row->owner, owner) || !begins_run(map, row))
             continue;
-        const struct key_range range = shard_run_of(map, row);
-        buf_append_str(out, lead);
-        json_bytes_member("start", range.low, out);
-        if (range.high.len > 0) {
-            buf_append_byte(out, ',');
-            json_bytes_member("end", range.high, out);
-        }
-        buf_append_byte(out, '}');
-        lead = ",{";
+        json_write(w, JSON_OPEN_OBJECT);
+        api_range_fields(w, shard_run_of(map, row));
+        json_end(w);
     }
-    buf_append_byte(out, ']');
+    json_end(w);
 }
 
 void shard_print_json(const struct shard *s)
@@ -171,49 +165,33 @@ static void print_notes(const struct survey *v)
     }
 }
 
-static void put_shard(const struct survey *v, const struct shard *s, const struct figures *f,
-                      struct buf *out)
+static void put_shard(struct json_writer *w, const struct survey *v, const struct shard *s,
+                      const struct figures *f)
 {
     struct err text;
-    buf_printf(out, "{\"cluster\":\"%s\",\"urls\":[", s->name);
-    for (const char *url = urls_of(s); *url;) {
-        size_t len = strcspn(url, ",");
-        json_quote(slice_of(url, len), out);
-        buf_append_str(out, url[len] ? "," : "");
-        url += len + (url[len] == ',');
-    }
-    buf_append_str(out, "],\"ranges\":");
-    put_ranges(v->view, s->id, out);
-    buf_printf(out, ",\"state\":\"%s\"",
-               !s->answers        ? "unreachable"
-               : s->map->detached ? "detached"
-                                  : move_state_names[s->map->move.state]);
+    json_begin(w, "cluster", s->name, "urls", json_split(slice_str(urls_of(s))));
+    put_ranges(w, v->view, s->id);
+    json_fields(w, "state",
+                !s->answers        ? "unreachable"
+                : s->map->detached ? "detached"
+                                   : move_state_names[s->map->move.state]);
     if (f->known)
-        buf_printf(out,
-                   ",\"keys\":%.0f,\"bytes\":%.0f,\"writes_per_second\":%.0f,"
-                   "\"reads_per_second\":%.0f",
-                   f->keys, f->bytes, f->writes, f->reads);
+        json_fields(w, "keys", json_fixed(f->keys, 0), "bytes", json_fixed(f->bytes, 0),
+                    "writes_per_second", json_fixed(f->writes, 0), "reads_per_second",
+                    json_fixed(f->reads, 0));
     const bool adopting = shard_describe_adoption(s, &text);
-    buf_append_str(out, adopting ? ",\"adopting\":true" : "");
-    if (adopting || shard_describe(v, s, &text)) {
-        buf_append_str(out, ",\"note\":");
-        json_quote(slice_str(text.text), out);
-    }
-    buf_append_byte(out, '}');
+    if (adopting || shard_describe(v, s, &text))
+        json_fields(w, "adopting", JSON_IF_TRUE(adopting), "note", text.text);
+    json_end(w);
 }
 
 static void print_json(const struct survey *v, const struct figures *all)
 {
-    char store[HEX128_BYTES];
-    struct buf out;
-    buf_init(&out, JSON_BYTES);
-    buf_printf(&out, "{\"store\":\"%s\",\"shards\":[", hex128(v->list[0]->map->store, store));
-    for (size_t i = 0; i < v->count; i++) {
-        buf_append_str(&out, i > 0 ? "," : "");
-        put_shard(v, v->list[i], &all[i], &out);
-    }
-    printf("%s]}\n", (const char *)out.data);
-    buf_release(&out);
+    struct json_writer *w = JSON_TO(stdout);
+    json_begin(w, "store", v->list[0]->map->store, "shards", JSON_OPEN_ARRAY);
+    for (size_t i = 0; i < v->count; i++)
+        put_shard(w, v, v->list[i], &all[i]);
+    json_finish_line(w);
 }
 
 static void print_survey(const struct survey *v, bool load)

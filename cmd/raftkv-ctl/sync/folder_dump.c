@@ -19,6 +19,7 @@
 #include "cmd/raftkv-ctl/sync/folder.h"
 #include "cmd/raftkv-ctl/undo/rows.h"
 #include "lib/base/durable_file.h"
+#include "lib/base/json_writer.h"
 
 static const char temporary[] = ".raftkv-new-file";
 constexpr uint64_t SURPLUS_NAMED_MAX = 20;
@@ -241,9 +242,8 @@ static int report(const struct ctl *c, const struct folder_dump *d)
 {
     const uint64_t written = d->created + d->replaced, unchanged = d->keys.count - written;
     if (c->output == OUTPUT_JSON)
-        printf("{\"written\":%" PRIu64 ",\"unchanged\":%" PRIu64 ",\"skipped\":%" PRIu64
-               ",\"surplus\":%" PRIu64 "}\n",
-               written, unchanged, d->left_out, d->surplus);
+        json_line(stdout, "written", written, "unchanged", unchanged, "skipped", d->left_out,
+                  "surplus", d->surplus);
     else
         printf("%" PRIu64 " written and %" PRIu64 " unchanged\n", written, unchanged);
     fflush(stdout);

@@ -7,6 +7,7 @@
 #include "cmd/raftkv-ctl/spool.h"
 #include "cmd/raftkv-ctl/undo/when.h"
 #include "lib/base/check.h"
+#include "lib/base/json_writer.h"
 #include "lib/base/mem.h"
 #include "lib/kv/range.h"
 
@@ -93,18 +94,14 @@ struct usage {
 
 static void print_usage(const struct ctl *c, struct slice name, struct usage u, bool is_total)
 {
-    struct buf member;
     if (c->output == OUTPUT_TEXT) {
         printf("%" PRIu64 "\t%" PRIu64 "\t", u.keys, u.bytes);
         print_escaped(is_total ? slice_str("total") : name);
         putchar('\n');
-        return;
+    } else {
+        json_line(stdout, "prefix", json_bytes(name), "keys", u.keys, "bytes", u.bytes, "total",
+                  JSON_IF_TRUE(is_total));
     }
-    buf_init(&member, ITEM_JSON_BYTES);
-    ASSERT(json_bytes_member("prefix", name, &member) == 0);
-    printf("{%s,\"keys\":%" PRIu64 ",\"bytes\":%" PRIu64 "%s}\n", (const char *)member.data, u.keys,
-           u.bytes, is_total ? ",\"total\":true" : "");
-    buf_release(&member);
 }
 
 static int run_du(struct ctl *c, int argc, const char *const *argv)

@@ -7,6 +7,7 @@
 #include "cmd/raftkv-ctl/undo/line_diff.h"
 #include "cmd/raftkv-ctl/undo/when.h"
 #include "lib/base/check.h"
+#include "lib/json/api_write.h"
 
 static const char *diff_prefix, *diff_backup;
 static uint64_t diff_from, diff_archived, diff_to = CLIENT_NOW;
@@ -81,14 +82,13 @@ static void print_text(const struct row *from, const struct row *to)
     line_diff_print(before, after);
 }
 
-static void print_json(const char *lead, const struct row *row)
+static void put_side(struct json_writer *w, const char *name, const struct row *row)
 {
-    struct buf item;
-    buf_init(&item, ITEM_JSON_BYTES);
-    ASSERT((row ? api_item_encode(row, !diff_keys_only, &item) : buf_append_str(&item, "null")) ==
-           0);
-    printf("%s%s", lead, (const char *)item.data);
-    buf_release(&item);
+    json_fields(w, name, JSON_OR_NULL(row, JSON_OPEN_OBJECT));
+    if (!row)
+        return;
+    api_item_fields(w, row, !diff_keys_only);
+    json_end(w);
 }
 
 static int compare(void *diff, const struct row *from, const struct row *to, struct err *err)
@@ -98,9 +98,11 @@ static int compare(void *diff, const struct row *from, const struct row *to, str
         return 0;
     d->differs = true;
     if (d->c->output == OUTPUT_JSON) {
-        print_json("{\"from\":", from);
-        print_json(",\"to\":", to);
-        puts("}");
+        struct json_writer *w = JSON_TO(stdout);
+        json_write(w, JSON_OPEN_OBJECT);
+        put_side(w, "from", from);
+        put_side(w, "to", to);
+        json_end_line(w);
     } else {
         print_text(from, to);
     }

@@ -7,6 +7,7 @@
 #include "cmd/raftkv-ctl/undo/changes.h"
 #include "cmd/raftkv-ctl/undo/series.h"
 #include "lib/base/check.h"
+#include "lib/base/json_writer.h"
 
 static const char *history_prefix;
 static bool history_all, history_writers;
@@ -42,7 +43,6 @@ struct history {
     struct summary line;
     struct authors *authors; /* NULL if none can be known */
     bool shows_users;
-    struct buf user_field;
 };
 
 static const char *op_of(const struct reply_event *e)
@@ -65,16 +65,6 @@ static void print_user(const struct history *h, const char *user)
     putchar('\t');
 }
 
-static const char *user_field(struct history *h, const char *user)
-{
-    if (!user)
-        return "";
-    buf_clear(&h->user_field);
-    ASSERT(buf_append_byte(&h->user_field, ',') == 0 &&
-           json_bytes_member("user", slice_str(user), &h->user_field) == 0);
-    return (const char *)h->user_field.data;
-}
-
 /* ---- a key ---- */
 
 static void print_change(struct history *h, const struct reply_event *e)
@@ -86,7 +76,7 @@ static void print_change(struct history *h, const struct reply_event *e)
     h->printed = item->version;
     const char *user = authors_find(h->authors, e);
     if (h->c->output == OUTPUT_JSON) {
-        print_event_json(e, user_field(h, user));
+        print_event_json(e, user, false);
         return;
     }
     printf("%" PRIu64 "\t%s\t", item->version, time_text(item->timestamp_ms, time));
@@ -132,17 +122,11 @@ static bool take_change(void *history, const struct reply_events *version)
 static void print_summary_json(struct history *h)
 {
     const struct summary *s = &h->line;
-    struct buf keys;
-    buf_init(&keys, ITEM_JSON_BYTES);
-    ASSERT(json_bytes_member("first_key", slice_of(s->first_key.data, s->first_key.len), &keys) ==
-               0 &&
-           buf_append_byte(&keys, ',') == 0 &&
-           json_bytes_member("last_key", slice_of(s->last_key.data, s->last_key.len), &keys) == 0);
-    printf("{\"version\":%" PRIu64 ",\"last_version\":%" PRIu64 ",\"timestamp\":%" PRIu64
-           ",\"op\":\"%s\",\"keys\":%" PRIu64 ",%s%s}\n",
-           s->version, s->last_version, s->time_ms, s->op, s->keys, (const char *)keys.data,
-           user_field(h, s->user));
-    buf_release(&keys);
+    json_line(stdout, "version", s->version, "last_version", s->last_version, "timestamp",
+              s->time_ms, "op", s->op, "keys", s->keys, "first_key",
+              json_bytes(json_contents(&s->first_key)), "last_key",
+              json_bytes(json_contents(&s->last_key)), "user",
+              JSON_IF(s->user, json_bytes(slice_str(s->user))));
 }
 
 static void print_summary_text(struct history *h)
@@ -310,12 +294,10 @@ static int run_history(struct ctl *c, int argc, const char *const *argv)
         return EXIT_USAGE;
     buf_init(&h.line.first_key, LIMIT_KEY_BYTES);
     buf_init(&h.line.last_key, LIMIT_KEY_BYTES);
-    buf_init(&h.user_field, ITEM_JSON_BYTES);
     int code = open_authors(&h, &err);
     code = code ? code : (keys.is_key ? print_key : print_writes)(&h, keys, &err);
     const int closed = authors_close(h.authors, code == 0 ? &err : nullptr);
     code = code ? code : closed;
-    buf_release(&h.user_field);
     buf_release(&h.line.first_key);
     buf_release(&h.line.last_key);
     if (code == 0 && h.printed == 0)

@@ -7,6 +7,7 @@
 #include "cmd/raftkv-ctl/rights.h"
 #include "cmd/raftkv-ctl/undo/line_diff.h"
 #include "lib/base/check.h"
+#include "lib/base/json_writer.h"
 #include "lib/client/coordinate.h"
 
 static const char *const action_names[ACTIONS] = {"create", "overwrite", "delete",
@@ -71,27 +72,13 @@ static bool changes_life(const struct row *old, const struct row *now)
 
 /* ---- actions ---- */
 
-static void print_member(const char *name, struct slice bytes)
-{
-    struct buf member;
-    buf_init(&member, ITEM_JSON_BYTES);
-    ASSERT(json_bytes_member(name, bytes, &member) == 0);
-    printf(",%s", (const char *)member.data);
-    buf_release(&member);
-}
-
 /* The values of `from` and `to` are printed too, unless those are NULL. */
 static int print_action(const struct ctl *c, enum action action, struct slice key,
                         const struct row *from, const struct row *to, struct err *err)
 {
     if (c->output == OUTPUT_JSON) {
-        printf("{\"action\":\"%s\"", action_names[action]);
-        print_member("key", key);
-        if (from)
-            print_member("from", from->value);
-        if (to)
-            print_member("to", to->value);
-        puts("}");
+        json_line(stdout, "action", action_names[action], "key", json_bytes(key), "from",
+                  JSON_IF(from, json_bytes(from->value)), "to", JSON_IF(to, json_bytes(to->value)));
     } else {
         printf("%s\t", action_names[action]);
         print_escaped(key);

@@ -8,6 +8,7 @@
 #include "cmd/raftkv-ctl/confirm.h"
 #include "cmd/raftkv-ctl/undo/revert_write.h"
 #include "cmd/raftkv-ctl/undo/shell_command.h"
+#include "lib/base/json_writer.h"
 #include "lib/kv/range.h"
 
 struct reversal_options reversal_options;
@@ -174,14 +175,10 @@ static void print_result(const struct ctl *c, const struct plan_progress *at, ui
 {
     const bool atomic = at->writes <= 1 && !o->resume;
     if (c->output == OUTPUT_JSON) {
-        printf("{\"put\":%" PRIu64 ",\"deleted\":%" PRIu64 ",\"changed\":%" PRIu64
-               ",\"%s\":%" PRIu64 ",\"refused\":%" PRIu64 ",\"denied\":%" PRIu64
-               ",\"atomic\":%s,\"version\":%" PRIu64,
-               at->put, at->deleted, at->changed + at->spared, is_sync(c) ? "skipped" : "leased",
-               at->leased, at->refused, at->denied, atomic ? "true" : "false", at->version);
-        if (is_sync(c))
-            printf(",\"unchanged\":%" PRIu64, unchanged);
-        puts("}");
+        json_line(stdout, "put", at->put, "deleted", at->deleted, "changed",
+                  at->changed + at->spared, is_sync(c) ? "skipped" : "leased", at->leased,
+                  "refused", at->refused, "denied", at->denied, "atomic", atomic, "version",
+                  at->version, "unchanged", JSON_IF(is_sync(c), unchanged));
         return;
     }
     if (at->put + at->deleted == 0)

@@ -2,6 +2,7 @@
 
 #include <inttypes.h>
 
+#include "lib/base/json_writer.h"
 #include "lib/base/mem.h"
 #include "lib/client/coordinate.h"
 #include "lib/kv/range.h"
@@ -54,43 +55,30 @@ static int send_one(struct ctl *c, const struct row *step, struct err *err)
     return client_put(c->client, step->key, step->value, condition, step->version, &c->reply, err);
 }
 
-static int put_condition(const struct row *step, struct buf *out)
+static int put_transaction(struct json_writer *w, const struct row *steps, size_t count)
 {
-    int code = json_bytes_member("key", step->key, out);
-    if (code != 0 || step->version == 0)
-        return code ? code : buf_append_str(out, ",\"absent\":true");
-    return buf_printf(out, ",\"version\":%" PRIu64, step->version);
-}
-
-static int put_operation(const struct row *step, struct buf *out)
-{
-    int code = buf_append_str(out, step_deletes(step) ? "\"op\":\"delete\"," : "\"op\":\"put\",");
-    code = code ? code : json_bytes_member("key", step->key, out);
-    if (code != 0 || step_deletes(step))
-        return code;
-    code = step->lease ? buf_printf(out, ",\"lease\":\"%" PRIu64 "\",", step->lease)
-                       : buf_append_byte(out, ',');
-    return code ? code : json_bytes_member("value", step->value, out);
-}
-
-static int put_list(const char *lead, int (*put)(const struct row *, struct buf *),
-                    const struct row *steps, size_t count, struct buf *out)
-{
-    int code = 0;
-    for (size_t i = 0; code == 0 && i < count; i++) {
-        code = buf_append_str(out, i == 0 ? lead : "},{");
-        code = code ? code : put(&steps[i], out);
+    json_begin(w, "if", JSON_OPEN_ARRAY);
+    for (const struct row *s = steps; s < steps + count; s++)
+        json_write_object(w, "key", json_bytes(s->key), "version", JSON_IF_NONZERO(s->version),
+                          "absent", JSON_IF_TRUE(s->version == 0));
+    json_end(w);
+    json_fields(w, "then", JSON_OPEN_ARRAY);
+    for (const struct row *s = steps; s < steps + count; s++) {
+        if (step_deletes(s))
+            json_write_object(w, "op", "delete", "key", json_bytes(s->key));
+        else
+            json_write_object(w, "op", "put", "key", json_bytes(s->key), "lease",
+                              JSON_IF(s->lease, json_decimal(s->lease)), "value",
+                              json_bytes(s->value));
     }
-    return code;
+    return json_finish(w);
 }
 
 static int send_many(struct ctl *c, const struct row *steps, size_t count, struct err *err)
 {
     struct buf body;
     buf_init(&body, BODY_BYTES);
-    int code = put_list("{\"if\":[{", put_condition, steps, count, &body);
-    code = code ? code : put_list("}],\"then\":[{", put_operation, steps, count, &body);
-    code = code ? code : buf_append_str(&body, "}]}");
+    int code = put_transaction(JSON_TO(&body), steps, count);
     code = code ? code
                 : client_txn_write(c->client, steps->key, slice_of(body.data, body.len), &c->reply,
                                    err);

@@ -15,6 +15,7 @@
 #include "cmd/raftkv-ctl/child.h"
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
+#include "lib/json/api_write.h"
 #include "lib/net/http/http_server.h"
 
 enum {
@@ -30,14 +31,14 @@ struct environment {
     size_t own_count;
 };
 
-void print_event_json(const struct reply_event *e, const char *more)
+void print_event_json(const struct reply_event *e, const char *user, bool initial)
 {
-    struct buf fields;
-    buf_init(&fields, ITEM_JSON_BYTES);
-    ASSERT(reply_item_encode(&e->item, &fields) == 0);
-    printf("{\"op\":\"%s\",%s%s%s}\n", reply_op_names[e->deleted ? REPLY_DELETE : REPLY_PUT],
-           (const char *)fields.data, e->expired ? ",\"expired\":true" : "", more);
-    buf_release(&fields);
+    struct json_writer *w = JSON_TO(stdout);
+    json_begin(w, "op", reply_op_names[e->deleted ? REPLY_DELETE : REPLY_PUT]);
+    reply_item_fields(w, &e->item);
+    json_fields(w, "expired", JSON_IF_TRUE(e->expired), "user",
+                JSON_IF(user, json_bytes(slice_str(user))), "initial", JSON_IF_TRUE(initial));
+    json_end_line(w);
 }
 
 void print_event(const struct ctl *c, const struct reply_event *e, bool initial)
@@ -46,7 +47,7 @@ void print_event(const struct ctl *c, const struct reply_event *e, bool initial)
     if (c->output == OUTPUT_TEXT)
         print_item_line(e->item.version, op, &e->item, e->expired ? "expired" : nullptr);
     else
-        print_event_json(e, initial ? ",\"initial\":true" : "");
+        print_event_json(e, nullptr, initial);
 }
 
 /* Replaces an inherited variable. Bytes that a variable cannot hold leave it unset, so that CMD never sees only a

@@ -9,6 +9,7 @@
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
 #include "lib/base/hash.h"
+#include "lib/base/json_writer.h"
 #include "lib/client/follower.h"
 
 enum {
@@ -45,18 +46,17 @@ static void encode(struct state_watch *w)
         return;
     w->next = (struct handler_state){.version = f->version};
     buf_init(text, SIZE_MAX / 8);
-    ASSERT(buf_append_byte(text, '{') == 0);
+    struct json_writer *json = JSON_TO(text);
+    json_write(json, JSON_OPEN_OBJECT);
     for (size_t i = 0; i < f->count; i++) {
         const struct slice key = slice_of(f->items[i]->key.data, f->items[i]->key.len);
         const struct slice value = slice_of(f->items[i]->value.data, f->items[i]->value.len);
         if (utf8_valid(key.data, key.len) && utf8_valid(value.data, value.len))
-            ASSERT((text->len == 1 || buf_append_byte(text, ',') == 0) &&
-                   json_quote(key, text) == 0 && buf_append_byte(text, ':') == 0 &&
-                   json_quote(value, text) == 0);
+            ASSERT(json_name(json, key) == 0 && json_write(json, value) == 0);
         else if (w->next.omitted++ == 0)
             w->first_omitted = key;
     }
-    ASSERT(buf_append_str(text, "}\n") == 0);
+    ASSERT(json_end_line(json) == 0);
 }
 
 static void schedule_retry(struct state_watch *w, int status)
