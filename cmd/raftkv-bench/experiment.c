@@ -9,6 +9,7 @@
 #include "cmd/raftkv-bench/command.h"
 #include "lib/base/check.h"
 #include "lib/base/html.h"
+#include "lib/base/json_writer.h"
 #include "lib/base/mem.h"
 #include "lib/base/version.h"
 #include "lib/bench/text.h"
@@ -142,15 +143,15 @@ static void make_runs(struct record *record, const struct experiment *e,
 static void print_json(FILE *out, const struct experiment *e, const struct record *record,
                        const struct compare *c)
 {
-    fprintf(out,
-            "{\"tool\":\"raftkv-bench\",\"version\":\"" RAFTKV_VERSION "\",\"repeat\":%" PRIu64 ",",
-            e->repeat);
-    report_json_text(out, "ended_early", record->why);
-    if (c) {
-        fputc(',', out);
-        compare_json_points(out, c, 0);
-    }
-    fprintf(out, ",\"runs\":[\n%s]}\n", record->runs.text);
+    struct json_writer *w = JSON_TO(out);
+    json_begin(w, "tool", "raftkv-bench", "version", RAFTKV_VERSION, "repeat", e->repeat,
+               "ended_early", report_json_text(record->why));
+    if (c)
+        compare_json_points(w, c, 0);
+    json_fields(w, "runs", JSON_OPEN_ARRAY);
+    w->blank = "\n";
+    json_write(w, json_raw(slice_str(record->runs.text)));
+    json_finish_line(w);
 }
 
 static void print_text(FILE *out, const struct experiment *e, const struct bench_options *o,

@@ -71,7 +71,8 @@ const char *compare_outcome_word(enum compare_outcome o);
 void compare_text(FILE *out, const struct compare *c);
 void compare_json(FILE *out, const struct compare *c);
 /* Prints the member "points" of one series. */
-void compare_json_points(FILE *out, const struct compare *c, unsigned series);
+struct json_writer;
+void compare_json_points(struct json_writer *w, const struct compare *c, unsigned series);
 /* `text` is the text report, with which the page ends. */
 void compare_html(FILE *out, const struct compare *c, const char *title, const char *text);
 

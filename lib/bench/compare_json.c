@@ -1,108 +1,87 @@
 /* A comparison as one JSON object. */
 #include <math.h>
 
+#include "lib/base/json_writer.h"
 #include "lib/base/version.h"
 #include "lib/bench/compare.h"
 #include "lib/bench/report.h"
 
-static void put_figure(FILE *out, const struct noise *n)
+static void put_figure(struct json_writer *w, const struct compare_row *row, unsigned s,
+                       unsigned op, enum series_figure f)
 {
-    fprintf(out, "\"mean\":%.3f,\"min\":%.3f,\"max\":%.3f", n->plain.mean, n->min, n->max);
-    if (n->count > 1)
-        fprintf(out, ",\"deviation\":%.3f", noise_deviation(n));
+    const struct noise *n = &row->points[s]->figures[op][f];
+    json_fields(w, series_figures[f].member, JSON_OPEN_OBJECT, "mean", json_fixed(n->plain.mean, 3),
+                "min", json_fixed(n->min, 3), "max", json_fixed(n->max, 3), "deviation",
+                JSON_IF(n->count > 1, json_fixed(noise_deviation(n), 3)));
+    if (s > 0) {
+        const double change = compare_change(row, s, op, f);
+        json_fields(w, "change_percent", JSON_IF(isfinite(change), json_fixed(change, 3)));
+        if (row->verdicts[s][op][f] != COMPARE_UNJUDGED)
+            json_fields(w, "verdict", compare_verdict_words(row->verdicts[s][op][f]));
+    }
+    json_end(w);
 }
 
-static void put_verdict(FILE *out, const struct compare_row *row, unsigned s, unsigned op,
-                        enum series_figure f)
-{
-    double change = compare_change(row, s, op, f);
-    if (isfinite(change))
-        fprintf(out, ",\"change_percent\":%.3f", change);
-    if (row->verdicts[s][op][f] != COMPARE_UNJUDGED)
-        fprintf(out, ",\"verdict\":\"%s\"", compare_verdict_words(row->verdicts[s][op][f]));
-}
-
-static void put_point(FILE *out, const struct compare_row *row, unsigned s)
+static void put_point(struct json_writer *w, const struct compare_row *row, unsigned s)
 {
     const struct series_point *p = row->points[s];
-    const char *between_ops = "";
-    fprintf(out, "{\"clients\":%.0f,\"rate_wanted\":%.0f,\"runs\":%u,", p->clients, p->rate,
-            p->runs);
-    report_json_text(out, "caution", p->flaw ? p->flaw : "");
-    fputs(",\"operations\":{", out);
+    json_begin(w, "clients", json_fixed(p->clients, 0), "rate_wanted", json_fixed(p->rate, 0),
+               "runs", p->runs, "caution", p->flaw ? p->flaw : "", "operations", JSON_OPEN_OBJECT);
     for (unsigned op = 0; op < SERIES_OPS; op++) {
-        const char *comma = "";
         if (p->figures[op][SERIES_RATE].count == 0)
             continue;
-        fprintf(out, "%s\"%s\":{", between_ops, bench_stats_op_name(op));
-        for (enum series_figure f = 0; f < SERIES_FIGURES; f++) {
-            if (p->figures[op][f].count == 0)
-                continue;
-            fprintf(out, "%s\"%s\":{", comma, series_figures[f].member);
-            put_figure(out, &p->figures[op][f]);
-            if (s > 0)
-                put_verdict(out, row, s, op, f);
-            fputc('}', out);
-            comma = ",";
-        }
-        fputc('}', out);
-        between_ops = ",";
+        json_fields(w, bench_stats_op_name(op), JSON_OPEN_OBJECT);
+        for (enum series_figure f = 0; f < SERIES_FIGURES; f++)
+            if (p->figures[op][f].count > 0)
+                put_figure(w, row, s, op, f);
+        json_end(w);
     }
-    fputs("}}", out);
+    json_end(w);
+    json_end(w);
 }
 
-void compare_json_points(FILE *out, const struct compare *c, unsigned series)
+void compare_json_points(struct json_writer *w, const struct compare *c, unsigned series)
 {
-    const char *comma = "";
-    fputs("\"points\":[", out);
+    json_fields(w, "points", JSON_OPEN_ARRAY);
     for (const struct compare_row *row = c->rows; row < c->rows + c->row_count; row++)
-        if (row->points[series]) {
-            fputs(comma, out);
-            put_point(out, row, series);
-            comma = ",";
-        }
-    fputc(']', out);
+        if (row->points[series])
+            put_point(w, row, series);
+    json_end(w);
 }
 
-static void put_settings(FILE *out, const struct compare *c)
+static void put_settings(struct json_writer *w, const struct compare *c)
 {
-    const char *comma = "";
-    fputs(",\"differs\":{", out);
+    json_fields(w, "differs", JSON_OPEN_OBJECT);
     for (unsigned i = 0; i < SERIES_SETTINGS; i++) {
         const struct compare_row *row = compare_differs(c, i);
         if (!row)
             continue;
-        fprintf(out, "%s\"%s\":[", comma, series_settings[i].path);
-        for (unsigned s = 0; s < c->count; s++) {
-            fputs(s > 0 ? "," : "", out);
-            report_json_text(out, nullptr, compare_setting(row, s, i));
-        }
-        fputc(']', out);
-        comma = ",";
+        json_fields(w, series_settings[i].path, JSON_OPEN_ARRAY);
+        for (unsigned s = 0; s < c->count; s++)
+            json_write(w, report_json_text(compare_setting(row, s, i)));
+        json_end(w);
     }
-    fputc('}', out);
+    json_end(w);
 }
 
 void compare_json(FILE *out, const struct compare *c)
 {
-    fputs("{\"tool\":\"raftkv-bench compare\",\"version\":\"" RAFTKV_VERSION "\"", out);
+    struct json_writer *w = JSON_TO(out);
+    json_begin(w, "tool", "raftkv-bench compare", "version", RAFTKV_VERSION);
     if (c->gated) {
-        fprintf(out, ",\"gate\":{\"limit_percent\":%.0f,\"outcome\":\"%s\",\"findings\":[",
-                c->limit, compare_outcome_word(c->outcome));
-        for (unsigned i = 0; i < c->finding_count; i++) {
-            fputs(i > 0 ? "," : "", out);
-            report_json_text(out, nullptr, c->findings[i].text);
-        }
-        fputs("]}", out);
+        json_fields(w, "gate", JSON_OPEN_OBJECT, "limit_percent", json_fixed(c->limit, 0),
+                    "outcome", compare_outcome_word(c->outcome), "findings", JSON_OPEN_ARRAY);
+        for (unsigned i = 0; i < c->finding_count; i++)
+            json_write(w, report_json_text(c->findings[i].text));
+        json_end(w);
+        json_end(w);
     }
-    put_settings(out, c);
-    fputs(",\"results\":[", out);
+    put_settings(w, c);
+    json_fields(w, "results", JSON_OPEN_ARRAY);
     for (unsigned s = 0; s < c->count; s++) {
-        fputs(s > 0 ? ",{" : "{", out);
-        report_json_text(out, "file", c->series[s].label);
-        fputc(',', out);
-        compare_json_points(out, c, s);
-        fputc('}', out);
+        json_begin(w, "file", report_json_text(c->series[s].label));
+        compare_json_points(w, c, s);
+        json_end(w);
     }
-    fputs("]}\n", out);
+    json_finish_line(w);
 }

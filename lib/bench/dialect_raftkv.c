@@ -4,35 +4,25 @@
 
 #include "lib/base/check.h"
 #include "lib/base/json_text.h"
+#include "lib/base/json_writer.h"
 #include "lib/bench/bench_internal.h"
 #include "lib/json/api.h"
 #include "lib/net/http/http_server.h"
 
 #define JSON_TYPE "Content-Type: application/json"
 
-static void put_key_after(struct buf *out, const char *lead, const struct buf *key)
-{
-    ASSERT(buf_append_str(out, lead) == 0 &&
-           json_bytes_member("key", slice_of(key->data, key->len), out) == 0);
-}
-
-/* A value has no characters that JSON would escape. */
-static void put_value(struct buf *out, const struct buf *value)
-{
-    ASSERT(buf_append_str(out, ",\"value\":\"") == 0 &&
-           buf_append(out, value->data, value->len) == 0 && buf_append_str(out, "\"}") == 0);
-}
-
 static void ask_txn(struct bench_client *c, struct channel_request *request)
 {
-    put_key_after(&c->body, "{\"if\":[{", &c->own_key);
-    ASSERT(buf_printf(&c->body, ",\"version\":%" PRIu64 "}]", c->version) == 0);
-    put_key_after(&c->body, ",\"then\":[{\"op\":\"put\",", &c->own_key);
-    put_value(&c->body, &c->value);
-    put_key_after(&c->body, ",{\"op\":\"put\",", &c->key);
-    put_value(&c->body, &c->value);
-    put_key_after(&c->body, "],\"else\":[{\"op\":\"get\",", &c->own_key);
-    ASSERT(buf_append_str(&c->body, "}]}") == 0);
+    const struct json_value own = json_bytes(json_contents(&c->own_key)),
+                            value = JSON_VALUE(json_contents(&c->value));
+    struct json_writer *w = JSON_TO(&c->body);
+    json_begin(w, "if", JSON_ARRAY_OF(JSON_OBJECT_OF("key", own, "version", c->version)), "then",
+               JSON_OPEN_ARRAY);
+    json_write_object(w, "op", "put", "key", own, "value", value);
+    json_write_object(w, "op", "put", "key", json_bytes(json_contents(&c->key)), "value", value);
+    json_end(w);
+    json_fields(w, "else", JSON_ARRAY_OF(JSON_OBJECT_OF("op", "get", "key", own)));
+    ASSERT(json_end(w) == 0);
     *request = (struct channel_request){.method = CHANNEL_POST,
                                         .target = "/txn",
                                         .condition = JSON_TYPE,
@@ -136,8 +126,8 @@ static void read_deleted(struct slice body, struct record_result *told)
 /* Looks only at the beginning, because decoding every page would make the load generator the limit. */
 static bool is_empty_page(struct slice body)
 {
-    static const char empty[] = "{\"items\":[]";
-    return body.len >= strlen(empty) && memcmp(body.data, empty, strlen(empty)) == 0;
+    static const char pattern[] = "{\"items\":[]";
+    return slice_has_prefix(body, slice_str(pattern));
 }
 
 static void read_reply(struct bench_client *c, const struct channel_reply *reply,

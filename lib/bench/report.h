@@ -21,8 +21,8 @@ struct bench_result {
 void report_load(FILE *out, const struct bench_options *o, bool intensity);
 /* Returns a sentence that says that most operations found no key, and how to avoid that. */
 const char *report_missed_keys(const struct bench_options *o);
-/* Prints a JSON string, or null if `text` is NULL. It is a member unless `name` is NULL. */
-void report_json_text(FILE *out, const char *name, const char *text);
+/* Returns `text`, which may be NULL, or "?" if it is not UTF-8, as a file name need not be. */
+const char *report_json_text(const char *text);
 
 void report_text(FILE *out, const struct bench_result *r);
 void report_json(FILE *out, const struct bench_result *r); /* one object */

@@ -2,163 +2,122 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "lib/base/json_writer.h"
 #include "lib/base/mem.h"
 #include "lib/base/version.h"
 #include "lib/bench/report.h"
 #include "lib/json/api.h"
 
-void report_json_text(FILE *out, const char *name, const char *text)
+const char *report_json_text(const char *text)
 {
-    struct buf quoted;
-    if (name)
-        fprintf(out, "\"%s\":", name);
-    if (!text) {
-        fputs("null", out);
-        return;
-    }
-    buf_init(&quoted, 6 * strlen(text) + 16); /* an escape has six bytes */
-    /* A file name need not be UTF-8. */
-    fputs(json_quote(slice_str(text), &quoted) == 0 ? (const char *)quoted.data : "\"?\"", out);
-    buf_release(&quoted);
+    return !text || utf8_valid(text, strlen(text)) ? text : "?";
 }
 
-static void put_options(FILE *out, const struct bench_options *o)
+static void put_options(struct json_writer *w, const struct bench_options *o)
 {
     static const char *const orders[] = {"uniform", "zipfian", "sequential", "latest"};
-    report_json_text(out, "workload", o->workload.name);
-    fputs(",\"ratio\":{", out);
+    json_fields(w, "workload", report_json_text(o->workload.name), "ratio", JSON_OPEN_OBJECT);
     for (unsigned op = 0; op < BENCH_MIXED_OPS; op++)
-        fprintf(out, "\"%s\":%u,", bench_stats_op_name(op), o->workload.ratio[op]);
-    fprintf(out, "\"insert\":%u},", o->workload.inserts);
-    fprintf(out, "\"keys\":%" PRIu64 ",\"key_order\":\"%s\",", o->keys.count,
-            orders[o->keys.order]);
-    fprintf(out, "\"value_bytes\":[%" PRIu32 ",%" PRIu32 "],", o->value_min, o->value_max);
-    fprintf(out,
-            "\"clients\":%" PRIu32 ",\"connections\":%" PRIu32 ",\"threads\":%" PRIu32
-            ",\"rate_wanted\":%.3f,\"arrivals\":\"%s\",",
-            o->clients, o->connections, o->threads, o->rate,
-            o->arrivals == ARRIVALS_POISSON ? "poisson" : "even");
-    fprintf(out,
-            "\"ramp_ms\":%" PRIu64 ",\"warmup_ms\":%" PRIu64 ",\"timeout_ms\":%" PRIu32
-            ",\"seed\":%" PRIu64 ",",
-            o->ramp_ms, o->warmup_ms, o->timeout_ms, o->seed);
-    fprintf(out, "\"local\":%" PRIu32 ",\"target\":\"%s\",", o->local,
-            o->leader_only ? "leader" : "all");
-    fprintf(out, "\"protocol\":\"%s\",\"watchers\":%" PRIu32 ",", o->etcd ? "etcd" : "http",
-            o->watchers);
-    fprintf(out, "\"scan_length\":%" PRIu32 ",\"time_ms\":%" PRIu64 ",\"count\":%" PRIu64 ",",
-            o->scan_max, o->time_ms, o->count);
-    fprintf(out, "\"history\":%s,", o->history ? "true" : "false");
-    report_json_text(out, "key_file", o->keys.file ? o->keys.file : "");
-    fputc(',', out);
-    report_json_text(out, "node_variables", o->node_variables ? o->node_variables : "");
-    fputc(',', out);
-    report_json_text(out, "consistency", o->consistency ? o->consistency : "node");
+        json_fields(w, bench_stats_op_name(op), o->workload.ratio[op]);
+    json_fields(w, "insert", o->workload.inserts);
+    json_end(w);
+    json_fields(w, "keys", o->keys.count, "key_order", orders[o->keys.order], "value_bytes",
+                JSON_ARRAY_OF(o->value_min, o->value_max), "clients", o->clients, "connections",
+                o->connections, "threads", o->threads, "rate_wanted", json_fixed(o->rate, 3),
+                "arrivals", o->arrivals == ARRIVALS_POISSON ? "poisson" : "even");
+    json_fields(w, "ramp_ms", o->ramp_ms, "warmup_ms", o->warmup_ms, "timeout_ms", o->timeout_ms,
+                "seed", o->seed, "local", o->local, "target", o->leader_only ? "leader" : "all",
+                "protocol", o->etcd ? "etcd" : "http", "watchers", o->watchers, "scan_length",
+                o->scan_max, "time_ms", o->time_ms, "count", o->count, "history", (bool)o->history);
+    json_fields(w, "key_file", report_json_text(o->keys.file ? o->keys.file : ""), "node_variables",
+                report_json_text(o->node_variables ? o->node_variables : ""), "consistency",
+                report_json_text(o->consistency ? o->consistency : "node"));
 }
 
-static void put_kinds(FILE *out, const char *name, const uint64_t kinds[BENCH_STATS_KINDS])
+static void put_kinds(struct json_writer *w, const char *name,
+                      const uint64_t kinds[BENCH_STATS_KINDS])
 {
-    const char *comma = "";
-    fprintf(out, ",\"%s\":{", name);
+    json_fields(w, name, JSON_OPEN_OBJECT);
     for (unsigned k = 0; k < BENCH_STATS_KINDS; k++)
-        if (kinds[k] > 0) {
-            fprintf(out, "%s\"%s\":%" PRIu64, comma, bench_stats_kind_name(k), kinds[k]);
-            comma = ",";
-        }
-    fputc('}', out);
+        if (kinds[k] > 0)
+            json_fields(w, bench_stats_kind_name(k), kinds[k]);
+    json_end(w);
 }
 
-static void put_op(FILE *out, const struct bench_stats_op *f, uint64_t measured_us)
+static void put_op(struct json_writer *w, const char *name, const struct bench_stats_op *f,
+                   uint64_t measured_us)
 {
     const struct hist *h = &f->latency;
-    fprintf(out,
-            "{\"total\":%" PRIu64 ",\"answered\":%" PRIu64 ",\"absent\":%" PRIu64
-            ",\"unmet\":%" PRIu64 ",\"errors\":%" PRIu64 ",\"unknown\":%" PRIu64,
-            bench_stats_total(f), h->count, f->absent, f->unmet, bench_stats_errors(f),
-            bench_stats_unknown(f));
-    put_kinds(out, "error_kinds", f->errors);
-    put_kinds(out, "unknown_kinds", f->unknown);
-    fprintf(out, ",\"rate\":%.3f", bench_stats_rate(f, measured_us));
+    json_fields(w, name, JSON_OPEN_OBJECT, "total", bench_stats_total(f), "answered", h->count,
+                "absent", f->absent, "unmet", f->unmet, "errors", bench_stats_errors(f), "unknown",
+                bench_stats_unknown(f));
+    put_kinds(w, "error_kinds", f->errors);
+    put_kinds(w, "unknown_kinds", f->unknown);
+    json_fields(w, "rate", json_fixed(bench_stats_rate(f, measured_us), 3));
     if (h->count > 0)
-        fprintf(out,
-                ",\"mean_us\":%.1f,\"p50_us\":%" PRIu64 ",\"p95_us\":%" PRIu64
-                ",\"p99_us\":%" PRIu64 ",\"p999_us\":%" PRIu64 ",\"max_us\":%" PRIu64,
-                (double)h->sum_us / (double)h->count, hist_quantile(h, 0.5), hist_quantile(h, 0.95),
-                hist_quantile(h, 0.99), hist_quantile(h, 0.999), h->max_us);
-    fputc('}', out);
+        json_fields(w, "mean_us", json_fixed((double)h->sum_us / (double)h->count, 1), "p50_us",
+                    hist_quantile(h, 0.5), "p95_us", hist_quantile(h, 0.95), "p99_us",
+                    hist_quantile(h, 0.99), "p999_us", hist_quantile(h, 0.999), "max_us",
+                    h->max_us);
+    json_end(w);
 }
 
-static void put_ops(FILE *out, const struct bench_report *b)
+static void put_ops(struct json_writer *w, const struct bench_report *b)
 {
     struct bench_stats_op *f = mem_alloc(sizeof(*f));
-    const char *comma = "";
-    fputs(",\"operations\":{", out);
+    json_fields(w, "operations", JSON_OPEN_OBJECT);
     for (unsigned op = 0; op <= BENCH_STATS_ALL; op++) {
         stats_of(&b->stats, op, f);
-        if (op < BENCH_STATS_ALL && bench_stats_total(f) == 0)
-            continue;
-        fprintf(out, "%s\"%s\":", comma, bench_stats_op_name(op));
-        put_op(out, f, b->measured_us);
-        comma = ",";
+        if (op == BENCH_STATS_ALL || bench_stats_total(f) > 0)
+            put_op(w, bench_stats_op_name(op), f, b->measured_us);
     }
-    fputc('}', out);
+    json_end(w);
     mem_free(f);
 }
 
-static void put_slo(FILE *out, const struct slo_set *set)
+static void put_slo(struct json_writer *w, const struct slo_set *set)
 {
-    fputs(",\"slo\":[", out);
-    for (unsigned i = 0; i < set->count; i++) {
-        const struct slo *s = &set->list[i];
-        fputs(i ? ",{" : "{", out);
-        report_json_text(out, "objective", s->text);
-        fprintf(out, ",\"verdict\":\"%s\"", slo_verdict_word(s->verdict));
-        if (s->verdict != SLO_INCONCLUSIVE)
-            fprintf(out, ",\"value\":%.3f", s->value);
-        fputc('}', out);
-    }
-    fputc(']', out);
+    json_fields(w, "slo", JSON_OPEN_ARRAY);
+    for (const struct slo *s = set->list; s < set->list + set->count; s++)
+        json_write_object(w, "objective", report_json_text(s->text), "verdict",
+                          slo_verdict_word(s->verdict), "value",
+                          JSON_IF(s->verdict != SLO_INCONCLUSIVE, json_fixed(s->value, 3)));
+    json_end(w);
 }
 
-static void put_seconds(FILE *out, const struct bench_report *b)
+static void put_seconds(struct json_writer *w, const struct bench_report *b)
 {
-    fputs(",\"seconds\":[", out);
+    json_fields(w, "seconds", JSON_OPEN_ARRAY);
     for (size_t i = 0; i < b->row_count; i++) {
         const struct bench_stats_row *row = &b->rows[i];
-        fprintf(out,
-                "%s{\"from_s\":%.3f,\"length_s\":%.3f,\"phase\":\"%s\",\"answered\":%" PRIu64
-                ",\"errors\":%" PRIu64 ",\"unknown\":%" PRIu64 ",\"p50_us\":%" PRIu64
-                ",\"p95_us\":%" PRIu64 ",\"p99_us\":%" PRIu64 ",\"p999_us\":%" PRIu64
-                ",\"max_us\":%" PRIu64 "}",
-                i ? "," : "", row->from_s, row->seconds, row->phase, row->answered, row->errors,
-                row->unknown, row->p50_us, row->p95_us, row->p99_us, row->p999_us, row->max_us);
+        json_write_object(w, "from_s", json_fixed(row->from_s, 3), "length_s",
+                          json_fixed(row->seconds, 3), "phase", row->phase, "answered",
+                          row->answered, "errors", row->errors, "unknown", row->unknown, "p50_us",
+                          row->p50_us, "p95_us", row->p95_us, "p99_us", row->p99_us, "p999_us",
+                          row->p999_us, "max_us", row->max_us);
     }
-    fputc(']', out);
+    json_end(w);
 }
 
 void report_json(FILE *out, const struct bench_result *r)
 {
     const struct bench_report *b = r->report;
-    fputs("{\"tool\":\"raftkv-bench\",\"version\":\"" RAFTKV_VERSION "\",", out);
-    put_options(out, r->options);
-    if (b->nodes > 0)
-        fprintf(out, ",\"nodes\":%" PRIu32, b->nodes);
-    fprintf(out, ",\"keys_missed\":%s", b->keys_missed ? "true" : "false");
-    fprintf(out, ",\"measured_s\":%.6f,\"excluded\":%" PRIu64, (double)b->measured_us / 1e6,
-            b->excluded);
-    fprintf(out, ",\"preload\":{\"keys\":%" PRIu64 ",\"seconds\":%.3f,\"failed\":%" PRIu64 "}",
-            b->preloaded, (double)b->preload_us / 1e6, b->preload_failed);
-    put_ops(out, b);
-    fprintf(out,
-            ",\"due\":%" PRIu64 ",\"begun\":%" PRIu64
-            ",\"rate_missed\":%s,\"thread_cpu\":%.3f,\"thread_waited\":%.3f,"
-            "\"limited_by_bench\":%s,",
-            b->due, b->begun, b->rate_missed ? "true" : "false", b->thread_cpu, b->thread_waited,
-            b->limited_by_us ? "true" : "false");
-    if (r->options->rate <= 0)
-        fprintf(out, "\"under_way\":%.1f,", b->under_way);
-    report_json_text(out, "ended_early", b->why);
-    put_slo(out, r->slo);
-    put_seconds(out, b);
-    fputs("}\n", out);
+    struct json_writer *w = JSON_TO(out);
+    json_begin(w, "tool", "raftkv-bench", "version", RAFTKV_VERSION);
+    put_options(w, r->options);
+    json_fields(w, "nodes", JSON_IF_NONZERO(b->nodes), "keys_missed", b->keys_missed, "measured_s",
+                json_fixed((double)b->measured_us / 1e6, 6), "excluded", b->excluded);
+    json_fields(w, "preload",
+                JSON_OBJECT_OF("keys", b->preloaded, "seconds",
+                               json_fixed((double)b->preload_us / 1e6, 3), "failed",
+                               b->preload_failed));
+    put_ops(w, b);
+    json_fields(w, "due", b->due, "begun", b->begun, "rate_missed", b->rate_missed, "thread_cpu",
+                json_fixed(b->thread_cpu, 3), "thread_waited", json_fixed(b->thread_waited, 3),
+                "limited_by_bench", b->limited_by_us, "under_way",
+                JSON_IF(r->options->rate <= 0, json_fixed(b->under_way, 1)), "ended_early",
+                report_json_text(b->why));
+    put_slo(w, r->slo);
+    put_seconds(w, b);
+    json_end_line(w);
 }
