@@ -12,6 +12,7 @@
 #include "cmd/raftkv-check/history_versioned.h"
 #include "lib/base/buf.h"
 #include "lib/base/clock.h"
+#include "lib/base/json_writer.h"
 #include "lib/base/mem.h"
 #include "lib/base/text_file.h"
 #include "lib/check/history/initial.h"
@@ -370,40 +371,32 @@ static int write_page(const struct checked *c, struct err *err)
     return code;
 }
 
-static void write_json_proof(const struct checked *c)
+static void write_json_proof(struct json_writer *w, const struct checked *c)
 {
-    fprintf(json_file, ",\"method\":\"%s\",\"why\":", history_method_name(c->report.method));
-    history_json_string(json_file, c->report.why);
+    json_fields(w, "method", history_method_name(c->report.method), "why", c->report.why);
     if (c->proof.breaks != HISTORY_NO_ID)
-        fprintf(json_file, ",\"breaks_at_line\":%" PRIu32,
-                c->history.operations[c->proof.breaks].return_line);
-    fprintf(json_file, ",\"smallest\":%s,\"lines\":[", c->proof.smallest ? "true" : "false");
+        json_fields(w, "breaks_at_line", c->history.operations[c->proof.breaks].return_line);
+    json_fields(w, "smallest", c->proof.smallest, "lines", JSON_OPEN_ARRAY);
     for (uint32_t i = 0; i < c->proof.count; i++)
-        fprintf(json_file, "%s%" PRIu32, i > 0 ? "," : "",
-                c->history.operations[c->proof.ops[i]].call_line);
-    fprintf(json_file, "]");
-    if (c->shortening_ended_by)
-        fprintf(json_file, ",\"shortening_ended_by\":\"%s\"", c->shortening_ended_by);
+        json_write(w, c->history.operations[c->proof.ops[i]].call_line);
+    json_end(w);
+    json_fields(w, "shortening_ended_by", JSON_IF(c->shortening_ended_by, c->shortening_ended_by));
 }
 
 static void write_json(const struct checked *c)
 {
-    fprintf(json_file, "{\"file\":");
-    history_json_string(json_file, c->path);
-    fprintf(json_file,
-            ",\"format\":\"%s\",\"result\":\"%s\",\"operations\":%" PRIu32 ",\"processes\":%" PRIu32
-            ",\"unknown\":%" PRIu32,
-            history_format_name(c->format), verdict_text(c), c->history.count - c->initial_puts,
-            history_process_count(&c->history), c->unknown);
+    struct json_writer *w = JSON_TO(json_file);
+    json_begin(w, "file", c->path, "format", history_format_name(c->format), "result",
+               verdict_text(c), "operations", c->history.count - c->initial_puts, "processes",
+               history_process_count(&c->history), "unknown", c->unknown);
     for (int m = 0; m < METHOD_COUNT; m++)
-        fprintf(json_file, ",\"by_%s\":%" PRIu32, history_method_name((enum history_method)m),
-                c->report.parts[m]);
-    fprintf(json_file, ",\"steps\":%" PRIu64, c->report.steps);
+        json_fields(w, JSON_FORMAT("by_%s", history_method_name((enum history_method)m)),
+                    c->report.parts[m]);
+    json_fields(w, "steps", c->report.steps);
     if (c->report.verdict == VERDICT_VIOLATED)
-        write_json_proof(c);
-    if (c->ended_by)
-        fprintf(json_file, ",\"ended_by\":\"%s\"", c->ended_by);
-    fprintf(json_file, "}\n");
+        write_json_proof(w, c);
+    json_fields(w, "ended_by", JSON_IF(c->ended_by, c->ended_by));
+    json_end_line(w);
 }
 
 /* ---- one file ---- */
@@ -488,12 +481,8 @@ static int check_versioned(const struct checked *c)
     ledger_judge(&c->history, &limits, &report);
     if (json_file != stdout)
         versioned_print(c->path, &c->history, &report);
-    if (json_file) {
-        fprintf(json_file, "{\"file\":");
-        history_json_string(json_file, c->path);
-        versioned_write_json(json_file, &c->history, &report);
-        fprintf(json_file, "}\n");
-    }
+    if (json_file)
+        versioned_write_json(json_file, c->path, &c->history, &report);
     return exit_status(report.verdict);
 }
 

@@ -3,6 +3,8 @@
 
 #include <inttypes.h>
 
+#include "lib/base/json_writer.h"
+
 enum { TEXT_BYTES = 1 << 16 };
 
 void versioned_print(const char *path, const struct history *h, const struct ledger_report *r)
@@ -26,36 +28,20 @@ void versioned_print(const char *path, const struct history *h, const struct led
     buf_release(&text);
 }
 
-void history_json_string(FILE *out, const char *s)
+void versioned_write_json(FILE *out, const char *path, const struct history *h,
+                          const struct ledger_report *r)
 {
-    fputc('"', out);
-    for (; *s; s++) {
-        uint8_t c = (uint8_t)*s;
-        if (c == '"' || c == '\\')
-            fprintf(out, "\\%c", c);
-        else if (c < 0x20)
-            fprintf(out, "\\u%04x", c);
-        else
-            fputc(c, out);
+    struct json_writer *w = JSON_TO(out);
+    json_begin(w, "file", path, "format", "versioned", "result", ledger_verdict_text(r), "complete",
+               r->complete, "records", r->records, "transactions", r->transactions, "locks",
+               r->locks, "expiries", r->expiries, "streams", r->streams, "events", r->events,
+               "unknown", r->unknown, "unknown_applied", r->unknown_applied);
+    if (r->verdict != VERDICT_LINEARIZABLE) {
+        json_fields(w, "why", r->why, "lines", JSON_OPEN_ARRAY);
+        for (uint32_t i = 0; i < r->proof_count; i++)
+            json_write(w, ledger_line(h, r->proof[i]));
+        json_end(w);
+        json_fields(w, "ended_by", JSON_IF(r->stopped, "--time"));
     }
-    fputc('"', out);
-}
-
-void versioned_write_json(FILE *out, const struct history *h, const struct ledger_report *r)
-{
-    fprintf(out,
-            ",\"format\":\"versioned\",\"result\":\"%s\",\"complete\":%s,\"records\":%" PRIu32
-            ",\"transactions\":%" PRIu32 ",\"locks\":%" PRIu32 ",\"expiries\":%" PRIu32
-            ",\"streams\":%" PRIu32 ",\"events\":%" PRIu32 ",\"unknown\":%" PRIu32
-            ",\"unknown_applied\":%" PRIu32,
-            ledger_verdict_text(r), r->complete ? "true" : "false", r->records, r->transactions,
-            r->locks, r->expiries, r->streams, r->events, r->unknown, r->unknown_applied);
-    if (r->verdict == VERDICT_LINEARIZABLE)
-        return;
-    fprintf(out, ",\"why\":");
-    history_json_string(out, r->why);
-    fprintf(out, ",\"lines\":[");
-    for (uint32_t i = 0; i < r->proof_count; i++)
-        fprintf(out, "%s%" PRIu32, i > 0 ? "," : "", ledger_line(h, r->proof[i]));
-    fprintf(out, "]%s", r->stopped ? ",\"ended_by\":\"--time\"" : "");
+    json_end_line(w);
 }

@@ -7,8 +7,7 @@
 #include "lib/check/history/ledger/ledger.h"
 
 void versioned_print(const char *path, const struct history *h, const struct ledger_report *r);
-/* Writes the members of the JSON report that follow "file". */
-void versioned_write_json(FILE *out, const struct history *h, const struct ledger_report *r);
-void history_json_string(FILE *out, const char *s);
+void versioned_write_json(FILE *out, const char *path, const struct history *h,
+                          const struct ledger_report *r);
 
 #endif

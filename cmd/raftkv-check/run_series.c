@@ -9,6 +9,7 @@
 
 #include "cmd/raftkv-check/check.h"
 #include "lib/base/check.h"
+#include "lib/base/json_writer.h"
 
 enum { PATH_BYTES = 4096 };
 
@@ -87,17 +88,16 @@ static void put_latest_page(FILE *out, const struct series *s)
 
 static void put_latest_json(FILE *out, const struct series *s)
 {
-    run_print_json(out, &s->options[s->begun - 1], latest(s));
+    run_print_json(JSON_TO(out), &s->options[s->begun - 1], latest(s));
 }
 
 static void put_overall_json(FILE *out, const struct series *s)
 {
-    fprintf(out, "{\"result\":\"%s\",\"runs\":[", run_verdict_word(latest(s)->verdict));
-    for (unsigned i = 0; i < s->begun; i++) {
-        fputs(i > 0 ? "," : "", out);
-        run_print_json(out, &s->options[i], &s->reports[i]);
-    }
-    fputs("]}\n", out);
+    struct json_writer *w = JSON_TO(out);
+    json_begin(w, "result", run_verdict_word(latest(s)->verdict), "runs", JSON_OPEN_ARRAY);
+    for (unsigned i = 0; i < s->begun; i++)
+        run_print_json(w, &s->options[i], &s->reports[i]);
+    json_finish_line(w);
 }
 
 static int file_failed(const char *path)

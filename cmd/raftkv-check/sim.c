@@ -13,6 +13,7 @@
 #include "cmd/raftkv-check/sim_jobs.h"
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
+#include "lib/base/json_writer.h"
 #include "lib/check/scenario/scenario.h"
 #include "lib/check/sim/subprocess.h"
 
@@ -275,13 +276,11 @@ static int write_json(const struct sim_setup *s, uint64_t first, const struct si
     if (!f)
         return command_failed(&sim_command,
                               (err_errno(&err, ERR_IO, errno, "%s", json_file), &err));
-    fprintf(f,
-            "{\"first_seed\": %" PRIu64 ", \"seeds\": %" PRIu64 ", \"nodes\": %" PRIu64
-            ", \"steps\": %" PRIu64 ", \"events\": %" PRIu64 ", \"virtual_seconds\": %" PRIu64
-            ", \"seconds\": %.1f, "
-            "\"result\": \"%s\"}\n",
-            first, t->seeds, s->voters, t->steps, t->events, t->virtual_us / 1000000, seconds,
-            violated ? "violated" : "ok");
+    json_write_line(JSON_TO(f, .spaced = true),
+                    JSON_OBJECT_OF("first_seed", first, "seeds", t->seeds, "nodes", s->voters,
+                                   "steps", t->steps, "events", t->events, "virtual_seconds",
+                                   t->virtual_us / 1000000, "seconds", json_fixed(seconds, 1),
+                                   "result", violated ? "violated" : "ok"));
     if (fclose(f) == 0)
         return EXIT_DONE;
     return command_failed(&sim_command, (err_errno(&err, ERR_IO, errno, "%s", json_file), &err));

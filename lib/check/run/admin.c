@@ -8,6 +8,7 @@
 
 #include "lib/base/cause.h"
 #include "lib/base/check.h"
+#include "lib/base/json_writer.h"
 #include "lib/client/auth.h"
 #include "lib/client/etcd.h"
 #include "lib/client/etcd_rpc.h"
@@ -72,16 +73,13 @@ static int change_members(struct fleet *c, unsigned site, enum client_change wha
 
 int admin_transfer(struct fleet *c, unsigned site, const char *to, struct err *err)
 {
-    char body[BODY_BYTES] = "{}";
-    if (to)
-        snprintf(body, sizeof(body), "{\"to\":\"%s\"}", to);
-    return change(c, site, CLIENT_POST, "/leader", slice_str(body), err);
+    return change(c, site, CLIENT_POST, "/leader", slice_str(JSON_SHORT("to", JSON_IF(to, to))),
+                  err);
 }
 
 int admin_enable_users(struct fleet *c, const char *password, struct err *err)
 {
-    char user[BODY_BYTES];
-    snprintf(user, sizeof(user), "{\"name\":\"root\",\"password\":\"%s\"}", password);
+    const char *user = JSON_SHORT("name", "root", "password", password);
     const struct client_auth_change changes[] = {
         {"POST", "/users", .body = slice_str(user)},
         {"PUT", "/users/root/roles/admin", .body = {}},
@@ -263,14 +261,12 @@ int admin_mirror(struct fleet *c, unsigned site, struct api_mirror *mirror, stru
     return code;
 }
 
-static void put_partner(const struct fleet *c, unsigned site, struct buf *out)
+static void put_partner(struct json_writer *w, const struct fleet *c, unsigned site)
 {
-    uint32_t all = fleet_site_members(c, site);
-    ASSERT(buf_printf(out, "\"cluster\":\"%s\",\"urls\":[", c->clusters[site]) == 0);
-    for (uint32_t left = all; left; left &= left - 1)
-        ASSERT(buf_printf(out, "%s\"%s\"", left == all ? "" : ",",
-                          c->members[__builtin_ctz(left)].peer_url) == 0);
-    ASSERT(buf_append_byte(out, ']') == 0);
+    json_fields(w, "cluster", c->clusters[site], "urls", JSON_OPEN_ARRAY);
+    for (uint32_t left = fleet_site_members(c, site); left; left &= left - 1)
+        json_write(w, c->members[__builtin_ctz(left)].peer_url);
+    json_end(w);
 }
 
 int admin_mirror_step(struct fleet *c, unsigned site, enum mirror_step_kind step, struct err *err)
@@ -280,10 +276,11 @@ int admin_mirror_step(struct fleet *c, unsigned site, enum mirror_step_kind step
     snprintf(path, sizeof(path), "/mirror/%s",
              step == MIRROR_SEAL ? "switch" : mirror_step_names[step]);
     buf_init(&body, BODY_BYTES);
-    ASSERT(buf_append_byte(&body, '{') == 0);
+    struct json_writer *w = JSON_TO(&body);
+    json_write(w, JSON_OPEN_OBJECT);
     if (step == MIRROR_FOLLOW || step == MIRROR_OFFER)
-        put_partner(c, !site, &body);
-    ASSERT(buf_append_byte(&body, '}') == 0);
+        put_partner(w, c, !site);
+    ASSERT(json_end(w) == 0);
     int code = change(c, site, CLIENT_POST, path, slice_of(body.data, body.len), err);
     buf_release(&body);
     return code;

@@ -11,6 +11,7 @@
 
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
+#include "lib/base/json_writer.h"
 #include "lib/check/run/versioned.h"
 #include "lib/client/etcd.h"
 
@@ -118,60 +119,50 @@ static void ask_branch(const struct branch *b, uint32_t field, bool stale, struc
 
 /* ---- its record ---- */
 
-#define SAY(out, ...) ASSERT(buf_printf(out, __VA_ARGS__) == 0)
-
-static void say_branch(const struct branch *b, const char *name, struct buf *out)
+static void say_branch(struct json_writer *w, const struct branch *b, const char *name)
 {
-    SAY(out, ",\"%s\":[", name);
-    for (const struct step *s = b->steps; s < b->steps + b->count; s++) {
-        SAY(out, "%s{\"op\":\"%s\",\"key\":\"%s\"", s > b->steps ? "," : "", reply_op_names[s->op],
-            s->key.text);
-        if (s->op == REPLY_PUT)
-            SAY(out, ",\"value\":\"%s\"", s->value.text);
-        if (s->lease)
-            SAY(out, ",\"lease\":\"%" PRIu64 "\"", s->lease);
-        SAY(out, "}");
-    }
-    SAY(out, "]");
+    json_fields(w, name, JSON_OPEN_ARRAY);
+    for (const struct step *s = b->steps; s < b->steps + b->count; s++)
+        json_write_object(w, "op", reply_op_names[s->op], "key", s->key.text, "value",
+                          JSON_IF(s->op == REPLY_PUT, s->value.text), "lease",
+                          JSON_IF(s->lease, json_decimal(s->lease)));
+    json_end(w);
 }
 
 /* `only` is the branch that was taken if it has no writes, and otherwise NULL. */
 static void say_request(const struct txn *t, const struct branch *only, struct buf *out)
 {
-    SAY(out, "\"if\":[");
+    struct json_writer *w = JSON_TO(out);
+    json_fields(w, "if", JSON_OPEN_ARRAY);
     for (unsigned i = 0; i < t->count; i++) {
         const struct state *s = &t->conditions[i].state;
-        SAY(out, "%s{\"key\":\"%s\",", i > 0 ? "," : "", s->key.text);
         if (t->conditions[i].test == TEST_PRESENCE)
-            SAY(out, "\"%s\":true}", s->version > 0 ? "present" : "absent");
+            json_write_object(w, "key", s->key.text, s->version > 0 ? "present" : "absent", true);
         else if (t->conditions[i].test == TEST_VALUE)
-            SAY(out, "\"value\":\"%s\"}", s->value.text);
+            json_write_object(w, "key", s->key.text, "value", s->value.text);
         else
-            SAY(out, "\"version\":%" PRIu64 "}", s->version);
+            json_write_object(w, "key", s->key.text, "version", s->version);
     }
-    SAY(out, "]");
+    json_end(w);
     if (only != &t->otherwise)
-        say_branch(&t->then, "then", out);
+        say_branch(w, &t->then, "then");
     if (only != &t->then)
-        say_branch(&t->otherwise, "else", out);
+        say_branch(w, &t->otherwise, "else");
+    ASSERT(w->code == 0);
 }
 
-static void say_result(const struct etcd_rpc_result *r, struct slice key, struct buf *out)
+static void say_result(struct json_writer *w, const struct etcd_rpc_result *r, struct slice key)
 {
-    const char *existed = r->existed ? "true" : "false";
-    SAY(out, "{");
-    ASSERT(json_bytes_member("key", r->kv.key.len ? r->kv.key : key, out) == 0);
+    json_begin(w, "key", json_bytes(r->kv.key.len ? r->kv.key : key));
     if (r->op == ETCD_OP_PUT)
-        SAY(out, ",\"op\":\"put\"");
+        json_fields(w, "op", "put");
     else if (r->op == ETCD_OP_DELETE_RANGE)
-        SAY(out, ",\"op\":\"delete\",\"deleted\":%s", existed);
+        json_fields(w, "op", "delete", "deleted", r->existed);
     else
-        SAY(out, ",\"op\":\"get\",\"found\":%s", existed);
-    if (r->kv.key.len > 0) {
-        SAY(out, ",\"version\":%" PRId64 ",", r->kv.mod_revision);
-        ASSERT(json_bytes_member("value", r->kv.value, out) == 0);
-    }
-    SAY(out, "}");
+        json_fields(w, "op", "get", "found", r->existed);
+    if (r->kv.key.len > 0)
+        json_fields(w, "version", r->kv.mod_revision, "value", json_bytes(r->kv.value));
+    json_end(w);
 }
 
 static void keep_state(struct name key, const struct etcd_key_value *kv, struct state *state)
@@ -194,17 +185,16 @@ static bool take_reply(struct txn *t, const struct client_reply *reply, struct b
     const struct branch *taken = r.succeeded ? &t->then : &t->otherwise;
     t->succeeded = r.succeeded;
     t->version = reply->index;
-    SAY(out, "{\"succeeded\":%s,\"version\":%" PRIu64 ",\"results\":[",
-        t->succeeded ? "true" : "false", t->version);
+    struct json_writer *w = JSON_TO(out);
+    json_begin(w, "succeeded", t->succeeded, "version", t->version, "results", JSON_OPEN_ARRAY);
     for (unsigned i = 0; i < taken->count; i++) {
         if (!etcd_rpc_next_result(&rest, &result) ||
             result.kv.key.len + result.kv.value.len > LIMIT_KEY_BYTES)
             return false;
-        SAY(out, "%s", i > 0 ? "," : "");
-        say_result(&result, slice_str(taken->steps[i].key.text), out);
+        say_result(w, &result, slice_str(taken->steps[i].key.text));
         keep_state(taken->steps[i].key, &result.kv, &t->results[i]);
     }
-    SAY(out, "]}");
+    ASSERT(json_finish(w) == 0);
     return r.responses == taken->count;
 }
 
@@ -246,7 +236,7 @@ static void exchange_garbled(struct worker *w, struct exchange *x)
 static bool exchange_end(struct worker *w, struct exchange *x)
 {
     if (x->record.unmet)
-        SAY(&x->reply, "{\"error\":{\"code\":\"lease_unknown\"}}");
+        ASSERT(buf_append_str(&x->reply, "{\"error\":{\"code\":\"lease_unknown\"}}") == 0);
     x->record.request = x->request.len ? (const char *)x->request.data : "";
     x->record.reply = slice_of(x->reply.data, x->reply.len);
     recorder_versioned(w->load->recorder, &x->record);
@@ -284,7 +274,7 @@ static uint64_t call_lease(struct worker *w, uint64_t lease)
     struct exchange x;
     exchange_init(&x, lease ? "renew" : "grant", true);
     if (lease) {
-        SAY(&x.request, "\"lease\":\"%" PRIu64 "\"", lease);
+        ASSERT(json_append(&x.request, "lease", json_decimal(lease)) == 0);
         etcd_rpc_encode(&etcd_lease_keep_alive_request_message,
                         &(struct etcd_lease_keep_alive_request){(int64_t)lease}, &x.message);
     } else {
@@ -297,7 +287,8 @@ static uint64_t call_lease(struct worker *w, uint64_t lease)
                                  &etcd_lease_grant_response_message, &r, nullptr) == 0 &&
                  r.id > 0 && r.ttl <= UINT32_MAX / 1000 && (lease || r.ttl > 0);
     if (valid && r.ttl > 0) {
-        SAY(&x.reply, "{\"lease\":\"%" PRId64 "\",\"ttl_ms\":%" PRId64 "}", r.id, r.ttl * 1000);
+        ASSERT(json_write_object(JSON_TO(&x.reply), "lease", json_decimal((uint64_t)r.id), "ttl_ms",
+                                 r.ttl * 1000) == 0);
     } else if (valid) {
         x.record.end = RECORD_FAIL;
         x.record.unmet = true;
@@ -312,11 +303,11 @@ static void call_revoke(struct worker *w, uint64_t lease)
 {
     struct exchange x;
     exchange_init(&x, "revoke", true);
-    SAY(&x.request, "\"lease\":\"%" PRIu64 "\"", lease);
+    ASSERT(json_append(&x.request, "lease", json_decimal(lease)) == 0);
     etcd_rpc_encode(&etcd_lease_revoke_request_message,
                     &(struct etcd_lease_revoke_request){(int64_t)lease}, &x.message);
     if (exchange_send(w, &x, ETCD_RPC_REVOKE) == 0)
-        SAY(&x.reply, "{\"version\":%" PRIu64 "}", w->reply.index);
+        ASSERT(json_write_object(JSON_TO(&x.reply), "version", w->reply.index) == 0);
     exchange_end(w, &x);
 }
 

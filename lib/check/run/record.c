@@ -10,6 +10,7 @@
 
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
+#include "lib/base/json_writer.h"
 
 enum { LINE_BYTES_MAX = 64 << 20, STALLED_MS = 1000 };
 
@@ -34,44 +35,34 @@ enum record_end record_end_of(bool write, int code, const struct client_reply *r
 
 static void put_slice(struct buf *line, const char *name, struct slice s)
 {
-    if (!s.data) {
-        ASSERT(buf_printf(line, ",\"%s\":null", name) == 0);
-        return;
-    }
-    ASSERT(buf_append_byte(line, ',') == 0 && json_bytes_member(name, s, line) == 0);
+    ASSERT(json_append(line, name, JSON_OR_NULL(s.data, json_bytes(s))) == 0);
 }
 
 static void put_start(struct buf *line, uint32_t process, const char *type,
                       const struct record_call *call)
 {
     buf_init(line, LINE_BYTES_MAX);
-    ASSERT(buf_printf(line, "{\"process\":%" PRIu32 ",\"type\":\"%s\",\"op\":\"%s\"", process, type,
-                      names[call->op]) == 0);
+    ASSERT(json_begin(JSON_TO(line), "process", process, "type", type, "op", names[call->op]) == 0);
     if (call->op != RECORD_BATCH)
         put_slice(line, call->op == RECORD_SCAN ? "prefix" : "key", call->key);
 }
 
 static void put_items(struct buf *line, const struct api_page *page)
 {
-    ASSERT(buf_append_str(line, ",\"items\":[") == 0);
+    struct json_writer *w = JSON_INSIDE(line, "");
+    json_fields(w, "items", JSON_OPEN_ARRAY);
     for (size_t i = 0; i < page->count; i++) {
         const struct api_item *item = &page->items[i];
-        ASSERT(buf_append_str(line, i ? ",{" : "{") == 0);
-        ASSERT(json_bytes_member("key", slice_of(item->key.data, item->key.len), line) == 0);
-        put_slice(
-            line, "value",
-            slice_of(item->value.data ? item->value.data : (const uint8_t *)"", item->value.len));
-        ASSERT(buf_printf(line, ",\"version\":%" PRIu64 "}", item->version) == 0);
+        json_write_object(w, "key", json_bytes(json_contents(&item->key)), "value",
+                          json_bytes(json_contents(&item->value)), "version", item->version);
     }
-    ASSERT(buf_append_byte(line, ']') == 0);
+    ASSERT(json_end(w) == 0);
 }
 
 static void put_place(struct buf *line, const struct record_result *result)
 {
-    if (result->has_version)
-        ASSERT(buf_printf(line, ",\"version\":%" PRIu64, result->version) == 0);
-    if (result->has_index)
-        ASSERT(buf_printf(line, ",\"index\":%" PRIu64, result->index) == 0);
+    ASSERT(json_append(line, "version", JSON_IF(result->has_version, result->version), "index",
+                       JSON_IF(result->has_index, result->index)) == 0);
 }
 
 static void put_result(struct buf *line, const struct record_call *call,
@@ -82,7 +73,7 @@ static void put_result(struct buf *line, const struct record_call *call,
     if (call->op == RECORD_SCAN)
         put_items(line, result->page);
     if (result->has_deleted)
-        ASSERT(buf_printf(line, ",\"deleted\":%s", result->deleted ? "true" : "false") == 0);
+        ASSERT(json_append(line, "deleted", result->deleted) == 0);
     put_place(line, result);
 }
 
@@ -90,8 +81,10 @@ static void put_result(struct buf *line, const struct record_call *call,
 static uint64_t write_line(struct recorder *r, struct buf *line, const char *time_name)
 {
     uint64_t now = recorder_now_us(r);
+    struct json_writer *w = JSON_INSIDE(line, "{");
+    json_fields(w, time_name, now * 1000);
+    ASSERT(json_end_line(w) == 0);
     fwrite(line->data, 1, line->len, r->file);
-    fprintf(r->file, ",\"%s\":%" PRIu64 "}\n", time_name, now * 1000);
     r->lines++;
     return now;
 }
@@ -105,10 +98,9 @@ void recorder_invoke(struct recorder *r, uint32_t process, const struct record_c
     if (call->op == RECORD_PUT || call->op == RECORD_CAS || call->op == RECORD_APPEND)
         put_slice(&line, "value", call->value);
     if (call->op == RECORD_BATCH)
-        ASSERT(buf_append_str(&line, ",\"ops\":") == 0 &&
-               buf_append(&line, call->key.data, call->key.len) == 0);
+        ASSERT(json_append(&line, "ops", json_raw(call->key)) == 0);
     if (r->sharded && (call->op == RECORD_BATCH || call->op == RECORD_SCAN))
-        ASSERT(buf_append_str(&line, ",\"sharded\":true") == 0);
+        ASSERT(json_append(&line, "sharded", true) == 0);
     pthread_mutex_lock(&r->lock);
     write_line(r, &line, "time");
     pthread_mutex_unlock(&r->lock);
@@ -142,26 +134,25 @@ void recorder_return(struct recorder *r, uint32_t process, const struct record_c
 void recorder_about(struct recorder *r, unsigned drift_percent)
 {
     ASSERT(r->lines++ == 0);
-    fprintf(r->file, "{\"record\":\"about\",\"complete\":true,\"drift_percent\":%u}\n",
-            drift_percent);
+    json_line(r->file, "record", "about", "complete", true, "drift_percent", drift_percent);
 }
 
 void recorder_versioned(struct recorder *r, const struct record_versioned *record)
 {
     struct buf line;
     buf_init(&line, LINE_BYTES_MAX + LIMIT_CLIENT_REPLY_BYTES);
-    ASSERT(buf_printf(&line, "{\"record\":\"%s\",\"%s\":\"%s\"", record->kind,
-                      record->watcher ? "watcher" : "outcome",
-                      record->watcher ? record->watcher : ends[record->end]) == 0);
-    if (record->request)
-        ASSERT(buf_printf(&line, ",\"request\":{%s}", record->request) == 0);
-    if (record->reply.len > 0)
-        ASSERT(buf_append_str(&line, ",\"reply\":") == 0 &&
-               buf_append(&line, record->reply.data, record->reply.len) == 0);
+    struct json_writer *w = JSON_TO(&line);
+    json_begin(w, "record", record->kind, record->watcher ? "watcher" : "outcome",
+               record->watcher ? record->watcher : ends[record->end]);
+    if (record->request) {
+        json_fields(w, "request", JSON_OPEN_OBJECT);
+        json_write(w, json_raw(slice_str(record->request)));
+        json_end(w);
+    }
+    ASSERT(json_fields(w, "reply", json_raw(record->reply), "sent",
+                       JSON_IF(record->sent_us, record->sent_us * 1000)) == 0);
     for (size_t i = 0; i < line.len; i++) /* in JSON, a line feed can only be white space */
         line.data[i] = line.data[i] == '\n' ? ' ' : line.data[i];
-    if (record->sent_us > 0)
-        ASSERT(buf_printf(&line, ",\"sent\":%" PRIu64, record->sent_us * 1000) == 0);
     pthread_mutex_lock(&r->lock);
     uint64_t now = write_line(r, &line, "received");
     if (!record->watcher)

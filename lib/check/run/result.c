@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "lib/base/check.h"
+#include "lib/base/json_writer.h"
 #include "lib/check/run/run.h"
 #include "lib/json/api.h"
 #include "lib/kv/shard/shard.h"
@@ -113,12 +114,11 @@ static void print_gray_events(FILE *out, const struct run_report *r)
     }
 }
 
-static void put_steps(FILE *out, const struct run_options *o, unsigned steps, const char *quote,
-                      const char *between)
+static void put_steps(FILE *out, const struct run_options *o, unsigned steps)
 {
     for (unsigned left = steps; left; left &= left - 1)
-        fprintf(out, "%s%s%s%s", left == steps ? "" : between, quote,
-                (o->shards ? shard_step_names : mirror_step_names)[__builtin_ctz(left)], quote);
+        fprintf(out, "%s%s", left == steps ? "" : " ",
+                (o->shards ? shard_step_names : mirror_step_names)[__builtin_ctz(left)]);
 }
 
 static void print_hand_overs(FILE *out, const struct run_options *o,
@@ -192,7 +192,7 @@ static void print_found(FILE *out, const struct run_options *o, const struct run
         print_hand_overs(out, o, &r->hand_overs);
     if (r->crashed_steps) {
         fputs("crashed at     ", out);
-        put_steps(out, o, r->crashed_steps, "", " ");
+        put_steps(out, o, r->crashed_steps);
         fputc('\n', out);
     }
     if (r->proxied)
@@ -242,151 +242,122 @@ void run_print_text(FILE *out, const struct run_options *o, const struct run_rep
 
 /* ---- JSON ---- */
 
-static void put_text(FILE *out, const char *name, const char *text)
+/* Error texts may contain any bytes. A text that is not UTF-8 is replaced by "?". */
+static const char *shown(const char *text)
 {
-    struct buf b;
-    buf_init(&b, 1 << 16);
-    /* Error texts may contain any bytes. A text that is not UTF-8 is replaced by "?". */
-    if (json_quote(slice_str(text), &b) != 0) {
-        buf_clear(&b);
-        ASSERT(buf_append_str(&b, "\"?\"") == 0);
-    }
-    fprintf(out, "\"%s\":%s", name, (const char *)b.data);
-    buf_release(&b);
+    return utf8_valid(text, strlen(text)) ? text : "?";
 }
 
-static void put_latency(FILE *out, const char *name, const struct run_latency *l)
+static void put_latency(struct json_writer *w, const char *name, const struct run_latency *l)
 {
-    fprintf(out, "\"%s\":{\"answered\":%" PRIu64 ",\"unanswered\":%" PRIu64, name, l->answered,
-            l->unanswered);
-    if (l->answered > 0)
-        fprintf(out, ",\"median_ms\":%.3f,\"p99_ms\":%.3f},", (double)l->median_us / 1000,
-                (double)l->p99_us / 1000);
-    else
-        fputs(",\"median_ms\":null,\"p99_ms\":null},", out);
+    json_fields(w, name,
+                JSON_OBJECT_OF(
+                    "answered", l->answered, "unanswered", l->unanswered, "median_ms",
+                    JSON_OR_NULL(l->answered, json_fixed((double)l->median_us / 1000, 3)), "p99_ms",
+                    JSON_OR_NULL(l->answered, json_fixed((double)l->p99_us / 1000, 3))));
 }
 
-static void put_gray(FILE *out, const struct run_event *e)
+static void put_gray(struct json_writer *w, const struct run_event *e)
 {
-    put_latency(out, "writes_before", &e->before);
-    put_latency(out, "writes_at_end", &e->at_end);
+    put_latency(w, "writes_before", &e->before);
+    put_latency(w, "writes_at_end", &e->at_end);
     if (e->named.cause)
-        fprintf(out, "\"culprit\":{\"named\":true,\"after_ms\":%" PRIu64 ",\"cause\":\"%s\"},",
-                e->named.after_us / 1000, e->named.cause);
+        json_fields(w, "culprit",
+                    JSON_OBJECT_OF("named", true, "after_ms", e->named.after_us / 1000, "cause",
+                                   e->named.cause));
     else
-        fprintf(out, "\"culprit\":%s,", e->has_culprit ? "{\"named\":false}" : "null");
+        json_fields(w, "culprit", JSON_OR_NULL(e->has_culprit, JSON_OBJECT_OF("named", false)));
 }
 
-static void put_events(FILE *out, const struct run_options *o, const struct run_report *r)
+static void put_events(struct json_writer *w, const struct run_options *o,
+                       const struct run_report *r)
 {
-    fprintf(out, "\"faults\":[");
+    json_fields(w, "faults", JSON_OPEN_ARRAY);
     for (uint32_t i = 0; i < r->event_count; i++) {
         const struct run_event *e = &r->events[i];
-        fprintf(out, "%s{", i ? "," : "");
-        put_text(out, "name", e->name);
-        fputc(',', out);
+        json_begin(w, "name", shown(e->name));
         if (!o->hand_overs)
-            put_latency(out, "writes", &e->during);
+            put_latency(w, "writes", &e->during);
         if (e->gray)
-            put_gray(out, e);
-        put_text(out, "text", e->text);
-        fprintf(out,
-                ",\"from_ms\":%" PRIu64 ",\"to_ms\":%" PRIu64 ",\"gap_ms\":%" PRIu64
-                ",\"new_leader_ms\":",
-                e->from_us / 1000, e->to_us / 1000, e->gap_us / 1000);
-        if (e->leader_us > 0)
-            fprintf(out, "%" PRIu64 "}", e->leader_us / 1000);
-        else
-            fprintf(out, "null}");
+            put_gray(w, e);
+        json_fields(w, "text", shown(e->text), "from_ms", e->from_us / 1000, "to_ms",
+                    e->to_us / 1000, "gap_ms", e->gap_us / 1000, "new_leader_ms",
+                    JSON_OR_NULL(e->leader_us, e->leader_us / 1000));
+        json_end(w);
     }
-    fprintf(out, "],\"seconds\":[");
+    json_end(w);
+    json_fields(w, "seconds", JSON_OPEN_ARRAY);
     for (size_t i = 0; i < r->stats.second_count; i++) {
         const uint32_t *c = r->stats.seconds[i].counts;
-        fprintf(out, "%s[%" PRIu32 ",%" PRIu32 ",%" PRIu32 ",%" PRIu32 "]", i ? "," : "",
-                c[STATS_OK], c[STATS_UNMET], c[STATS_FAILED], c[STATS_UNKNOWN]);
+        json_write(w,
+                   JSON_ARRAY_OF(c[STATS_OK], c[STATS_UNMET], c[STATS_FAILED], c[STATS_UNKNOWN]));
     }
-    fputc(']', out);
+    json_end(w);
 }
 
-static void put_hand_overs(FILE *out, const struct run_options *o,
+static void put_hand_overs(struct json_writer *w, const struct run_options *o,
                            const struct run_hand_over_counts *c)
 {
-    fprintf(out, "\"hand_overs\":{\"wanted\":%" PRIu32 ",\"completed\":%" PRIu64, o->hand_overs,
-            c->done);
+    json_fields(w, "hand_overs", JSON_OPEN_OBJECT, "wanted", o->hand_overs, "completed", c->done);
     for (enum strike_side side = 0; side < STRIKE_SIDES; side++)
-        fprintf(out, ",\"%s\":{\"killed\":%" PRIu64 ",\"paused\":%" PRIu64 "}",
-                strike_side_names[side], c->killed[side], c->paused[side]);
-    fputs("},", out);
+        json_fields(w, strike_side_names[side],
+                    JSON_OBJECT_OF("killed", c->killed[side], "paused", c->paused[side]));
+    json_end(w);
 }
 
-static void put_repairs(FILE *out, const struct fleet_repairs *r)
+static void put_repairs(struct json_writer *w, const struct fleet_repairs *r)
 {
     static const char *const names[REMEDIES] = {[REMEDY_FETCHED] = "fetched",
                                                 [REMEDY_COPIED] = "copied",
                                                 [REMEDY_REPLACED] = "replaced",
                                                 [REMEDY_SPARE] = "spare",
                                                 [REMEDY_NONE] = "unneeded"};
-    fprintf(out,
-            "\"repairs\":{\"faults\":%" PRIu32 ",\"healed\":%" PRIu32 ",\"longest_ms\":%" PRIu64,
-            r->faults, count_healed(r), r->longest_us / 1000);
+    json_fields(w, "repairs", JSON_OPEN_OBJECT, "faults", r->faults, "healed", count_healed(r),
+                "longest_ms", r->longest_us / 1000);
     for (enum fleet_remedy i = 0; i < REMEDIES; i++)
-        fprintf(out, ",\"%s\":%" PRIu32, names[i], r->healed[i]);
-    fputs("},", out);
+        json_fields(w, names[i], r->healed[i]);
+    json_end(w);
 }
 
-void run_print_json(FILE *out, const struct run_options *o, const struct run_report *r)
+void run_print_json(struct json_writer *w, const struct run_options *o, const struct run_report *r)
 {
     const uint64_t *totals = r->stats.totals;
-    fprintf(out, "{\"seed\":%" PRIu64 ",\"nodes\":%" PRIu32 ",", o->seed,
-            o->endpoints ? 0 : o->nodes);
-    put_text(out, "workload", o->workload->name);
-    fprintf(out, ",\"fault_sets\":[");
+    json_begin(w, "seed", o->seed, "nodes", o->endpoints ? 0 : o->nodes, "workload",
+               o->workload->name, "fault_sets", JSON_OPEN_ARRAY);
     for (unsigned i = 0; i < o->set_count; i++)
-        fprintf(out, "%s\"%s\"", i ? "," : "", o->sets[i].name);
-    fprintf(out,
-            "],\"clients\":%" PRIu32 ",\"keys\":%" PRIu32 ",\"rate\":%" PRIu32
-            ",\"seconds_measured\":%.1f,\"operations\":%" PRIu64 ",\"done\":%" PRIu64
-            ",\"unmet\":%" PRIu64 ",\"failed\":%" PRIu64 ",\"unknown\":%" PRIu64
-            ",\"availability\":%.2f,\"longest_gap_ms\":%" PRIu64 ",\"recovery_ms\":%" PRIu64 ",",
-            o->clients, o->keys, o->rate, (double)r->measured_us / 1e6,
-            totals[STATS_OK] + totals[STATS_UNMET] + totals[STATS_FAILED] + totals[STATS_UNKNOWN],
-            totals[STATS_OK], totals[STATS_UNMET], totals[STATS_FAILED], totals[STATS_UNKNOWN],
-            stats_availability(&r->stats, r->measured_us),
-            stats_longest_gap_us(&r->stats, 0, UINT64_MAX) / 1000, r->recovery_us / 1000);
+        json_write(w, o->sets[i].name);
+    json_end(w);
+    json_fields(w, "clients", o->clients, "keys", o->keys, "rate", o->rate, "seconds_measured",
+                json_fixed((double)r->measured_us / 1e6, 1));
+    json_fields(w, "operations",
+                totals[STATS_OK] + totals[STATS_UNMET] + totals[STATS_FAILED] +
+                    totals[STATS_UNKNOWN],
+                "done", totals[STATS_OK], "unmet", totals[STATS_UNMET], "failed",
+                totals[STATS_FAILED], "unknown", totals[STATS_UNKNOWN]);
+    json_fields(w, "availability", json_fixed(stats_availability(&r->stats, r->measured_us), 2),
+                "longest_gap_ms", stats_longest_gap_us(&r->stats, 0, UINT64_MAX) / 1000,
+                "recovery_ms", r->recovery_us / 1000);
     if (r->upgraded_us > 0)
-        fprintf(out, "\"upgraded_ms\":%" PRIu64 ",\"upgraded_nodes\":%" PRIu32 ",",
-                r->upgraded_us / 1000, r->upgraded_nodes);
+        json_fields(w, "upgraded_ms", r->upgraded_us / 1000, "upgraded_nodes", r->upgraded_nodes);
     if (r->repairs.faults > 0)
-        put_repairs(out, &r->repairs);
-    put_text(out, "history", r->history);
-    fputc(',', out);
-    put_text(out, "end_check", r->workload);
-    fputc(',', out);
-    put_text(out, "replicas", r->replicas);
-    fputc(',', out);
-    put_text(out, "backups", r->backups);
-    fputc(',', out);
-    if (o->mirror) {
-        put_text(out, "mirror", r->mirror);
-        fputc(',', out);
-        put_text(out, "promotion", r->promotion);
-        fputc(',', out);
-    }
+        put_repairs(w, &r->repairs);
+    json_fields(w, "history", shown(r->history), "end_check", shown(r->workload), "replicas",
+                shown(r->replicas), "backups", shown(r->backups));
+    if (o->mirror)
+        json_fields(w, "mirror", shown(r->mirror), "promotion", shown(r->promotion));
     if (o->shards)
-        fprintf(out,
-                "\"shards\":%" PRIu32 ",\"moves\":%" PRIu64 ",\"moves_cancelled\":%" PRIu64
-                ",\"moves_failed\":%" PRIu64 ",\"pause_ms\":%" PRIu64 ",",
-                o->shards, r->moves.done, r->moves.cancelled, r->moves.failed,
-                r->moves.pause_us / 1000);
+        json_fields(w, "shards", o->shards, "moves", r->moves.done, "moves_cancelled",
+                    r->moves.cancelled, "moves_failed", r->moves.failed, "pause_ms",
+                    r->moves.pause_us / 1000);
     if (o->hand_overs)
-        put_hand_overs(out, o, &r->hand_overs);
+        put_hand_overs(w, o, &r->hand_overs);
     if (o->mirror || o->shards) {
-        fputs("\"crashed_at\":[", out);
-        put_steps(out, o, r->crashed_steps, "\"", ",");
-        fputs("],", out);
+        json_fields(w, "crashed_at", JSON_OPEN_ARRAY);
+        for (unsigned left = r->crashed_steps; left; left &= left - 1)
+            json_write(w, (o->shards ? shard_step_names : mirror_step_names)[__builtin_ctz(left)]);
+        json_end(w);
     }
-    put_text(out, "why", r->why);
-    fprintf(out, ",\"result\":\"%s\",", run_verdict_word(r->verdict));
-    put_events(out, o, r);
-    fprintf(out, "}\n");
+    json_fields(w, "why", shown(r->why), "result", run_verdict_word(r->verdict));
+    put_events(w, o, r);
+    json_end_line(w);
 }

@@ -156,7 +156,8 @@ const char *run_median_text(const struct run_latency *l, char out[RUN_TEXT_BYTES
 const char *run_culprit_text(const struct run_event *e, char out[RUN_TEXT_BYTES]);
 /* Print the report as text, as one JSON object, and as an HTML page with a chart. */
 void run_print_text(FILE *out, const struct run_options *o, const struct run_report *r);
-void run_print_json(FILE *out, const struct run_options *o, const struct run_report *r);
+struct json_writer;
+void run_print_json(struct json_writer *w, const struct run_options *o, const struct run_report *r);
 void run_print_page(FILE *out, const struct run_options *o, const struct run_report *r);
 
 #endif

@@ -8,6 +8,7 @@
 
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
+#include "lib/base/json_writer.h"
 #include "lib/base/mem.h"
 #include "lib/base/temp_dir.h"
 #include "lib/check/run/committed.h"
@@ -131,17 +132,6 @@ void run_backups_stop(struct run *r)
 
 /* ---- checking backups ---- */
 
-static int append_row(const struct row *row, bool first, struct buf *out)
-{
-    int code =
-        buf_printf(out, "%s{\"op\":\"put\",\"version\":%" PRIu64 ",\"lease\":\"%" PRIu64 "\",",
-                   first ? "" : ",", row->version, row->lease);
-    code = code ? code : json_bytes_member("key", row->key, out);
-    code = code ? code : buf_append_byte(out, ',');
-    code = code ? code : json_bytes_member("value", row->value, out);
-    return code ? code : buf_append_byte(out, '}');
-}
-
 /* A backup makes the same claims as the initial state of a watch, and is recorded as one. */
 static int record_rows(struct run *r, const struct taken *t, const struct state_base *rows,
                        struct err *err)
@@ -151,16 +141,18 @@ static int record_rows(struct run *r, const struct taken *t, const struct state_
     struct row row;
     snprintf(name, sizeof(name), "backup%td", t - r->backups->taken + 1);
     buf_init(&text, STATE_BYTES_MAX);
-    ASSERT(buf_printf(&text,
-                      "{\"initial\":true,\"index\":%" PRIu64 ",\"next\":%" PRIu64 ",\"events\":[",
-                      t->index, t->index + 1) == 0);
+    struct json_writer *w = JSON_TO(&text);
+    json_begin(w, "initial", true, "index", t->index, "next", t->index + 1, "events",
+               JSON_OPEN_ARRAY);
     int code = rows->seek(rows->self, slice_str(""), false, true, err);
-    for (bool first = true; code == 0 && (code = rows->next(rows->self, &row, err)) == 0;
-         first = false)
-        if (append_row(&row, first, &text) != 0 || buf_reserve(&text, 2) != 0)
+    while (code == 0 && (code = rows->next(rows->self, &row, err)) == 0)
+        if (json_write_object(w, "op", "put", "version", row.version, "lease",
+                              json_decimal(row.lease), "key", json_bytes(row.key), "value",
+                              json_bytes(row.value)) != 0 ||
+            buf_reserve(&text, 2) != 0)
             code = err_set(err, ERR_TOO_LARGE, "it is too large for the client history");
     if (code == ERR_NOT_FOUND) {
-        ASSERT(buf_append_str(&text, "]}") == 0);
+        ASSERT(json_finish(w) == 0);
         recorder_versioned(&r->recorder, &(struct record_versioned){.kind = "watch",
                                                                     .watcher = name,
                                                                     .request = "\"from\":0",

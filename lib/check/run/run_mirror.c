@@ -10,6 +10,7 @@
 #include "lib/base/mem.h"
 #include "lib/check/run/admin.h"
 #include "lib/check/run/run_internal.h"
+#include "lib/json/api_write.h"
 #include "lib/json/client_items.h"
 #include "lib/json/client_replies.h"
 
@@ -231,7 +232,9 @@ static const char *item_text(struct side *s, size_t i)
         return "nothing";
     buf_clear(&s->item);
     const struct reply_item item = reply_item_of(&s->page.items[i]);
-    ASSERT(reply_item_encode(&item, &s->item) == 0 && buf_append_byte(&s->item, '\0') == 0);
+    struct json_writer *w = JSON_TO(&s->item);
+    reply_item_fields(w, &item);
+    ASSERT(w->code == 0);
     return (const char *)s->item.data;
 }
 

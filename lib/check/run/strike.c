@@ -7,6 +7,7 @@
 #include <sys/wait.h>
 
 #include "lib/base/clock.h"
+#include "lib/base/json_writer.h"
 #include "lib/check/run/admin.h"
 #include "lib/check/run/fault/fault.h"
 #include "lib/kv/shard/shard.h"
@@ -78,11 +79,9 @@ static void set_fault(struct strike *s, uint32_t nodes, const char *json)
 
 static void slow_disks(struct strike *s, uint32_t nodes, int delay_ms)
 {
-    char json[JSON_BYTES];
-    snprintf(json, sizeof(json), "{\"kind\":\"fsync-delay\",\"file\":\"raft.db\",\"delay_ms\":%d}",
-             delay_ms);
     s->slowed |= nodes;
-    set_fault(s, nodes, json);
+    set_fault(s, nodes,
+              JSON_SHORT("kind", "fsync-delay", "file", "raft.db", "delay_ms", (int64_t)delay_ms));
 }
 
 /* ---- before the moment ---- */

@@ -1,11 +1,11 @@
 /* The calls and the steps of the workloads txn, watch and lock; see versioned.h. */
 #include <inttypes.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
+#include "lib/base/json_writer.h"
 #include "lib/check/run/versioned.h"
 #include "lib/client/coordinate.h"
 
@@ -24,20 +24,10 @@ enum {
 
 /* ---- recording a call ---- */
 
-struct request { /* the members of a record's "request" */
-    char text[TEXT_BYTES];
-    size_t len;
-};
-
-[[gnu::format(printf, 2, 3)]] static void say(struct request *q, const char *fmt, ...)
-{
-    va_list ap;
-    va_start(ap, fmt);
-    int len = vsnprintf(q->text + q->len, sizeof(q->text) - q->len, fmt, ap);
-    va_end(ap);
-    ASSERT(len >= 0 && (size_t)len < sizeof(q->text) - q->len);
-    q->len += (size_t)len;
-}
+/* A writer for the fields of a record's "request", which lives until the end of the block. */
+#define NEW_REQUEST                                                                                \
+    JSON_TO((&(struct buf){                                                                        \
+        .data = (uint8_t[TEXT_BYTES]){}, .cap = TEXT_BYTES - 1, .max = TEXT_BYTES - 1}))
 
 static uint64_t begin_call(struct worker *w)
 {
@@ -46,13 +36,14 @@ static uint64_t begin_call(struct worker *w)
 }
 
 /* Records the call, and returns `code`. The worker's reply stays valid. */
-static int end_call(struct worker *w, const char *kind, const struct request *q, uint64_t sent_us,
-                    bool writes, int code)
+static int end_call(struct worker *w, const char *kind, const struct json_writer *q,
+                    uint64_t sent_us, bool writes, int code)
 {
+    ASSERT(q->code == 0);
     bool answered = code == ERR_PRECONDITION_FAILED || code == ERR_LEASE_UNKNOWN;
     struct record_versioned record = {
         .kind = kind,
-        .request = q->text,
+        .request = (const char *)q->out->data,
         .sent_us = sent_us,
         .end = code != 0 && !writes ? RECORD_FAIL : record_end_of(true, code, &w->reply),
         .unmet = answered,
@@ -105,34 +96,34 @@ struct fence {
 };
 
 /* `fence` may be NULL. */
-static void set_fence(struct worker *w, const struct fence *fence, struct request *q)
+static void set_fence(struct worker *w, const struct fence *fence, struct json_writer *q)
 {
     client_fences_clear(w->client);
     if (!fence)
         return;
     ASSERT(client_fence_add(w->client, slice_str(fence->key.text), fence->version, nullptr) == 0);
-    say(q, ",\"fence\":[{\"key\":\"%s\",\"version\":%" PRIu64 "}]", fence->key.text,
-        fence->version);
+    json_fields(q, "fence",
+                JSON_ARRAY_OF(JSON_OBJECT_OF("key", fence->key.text, "version", fence->version)));
 }
 
 /* `result` may be NULL. A transaction that only reads cannot have a fence. */
-static int call_txn(struct worker *w, struct request *q, const struct fence *fence,
+static int call_txn(struct worker *w, struct json_writer *q, const struct fence *fence,
                     struct reply_txn *result)
 {
-    struct request body = {};
-    say(&body, "{%s}", q->text);
+    struct json_writer *body = NEW_REQUEST;
+    json_write(body, JSON_OPEN_OBJECT);
+    json_write(body, json_raw(json_contents(q->out)));
+    ASSERT(json_end(body) == 0);
     set_fence(w, fence, q);
     uint64_t sent_us = begin_call(w);
-    int code = client_txn(w->client, slice_str(body.text), &w->reply, result, nullptr);
-    return end_call(w, "txn", q, sent_us, request_txn_writes(slice_str(body.text)), code);
+    int code = client_txn(w->client, json_contents(body->out), &w->reply, result, nullptr);
+    return end_call(w, "txn", q, sent_us, request_txn_writes(json_contents(body->out)), code);
 }
 
-static void say_life(struct request *q, struct client_life life)
+static void say_life(struct json_writer *q, struct client_life life)
 {
-    if (life.ttl_ms)
-        say(q, ",\"ttl\":\"%" PRIu64 "ms\"", life.ttl_ms);
-    if (life.lease)
-        say(q, ",\"lease\":\"%" PRIu64 "\"", life.lease);
+    json_fields(q, "ttl", JSON_IF(life.ttl_ms, JSON_FORMAT("%" PRIu64 "ms", life.ttl_ms)), "lease",
+                JSON_IF(life.lease, json_decimal(life.lease)));
 }
 
 static int call_put(struct worker *w, struct name key, struct client_life life,
@@ -140,55 +131,55 @@ static int call_put(struct worker *w, struct name key, struct client_life life,
 {
     struct name value = new_value(w);
     struct slice k = slice_str(key.text), v = slice_str(value.text);
-    struct request q = {};
-    say(&q, "\"key\":\"%s\",\"value\":\"%s\"", key.text, value.text);
-    say_life(&q, life);
-    set_fence(w, fence, &q);
+    struct json_writer *q = NEW_REQUEST;
+    json_fields(q, "key", key.text, "value", value.text);
+    say_life(q, life);
+    set_fence(w, fence, q);
     uint64_t sent_us = begin_call(w);
     int code = life.ttl_ms || life.lease
                    ? client_put_leased(w->client, k, v, life, CONDITION_NONE, 0, &w->reply, nullptr)
                    : client_put(w->client, k, v, CONDITION_NONE, 0, &w->reply, nullptr);
-    return end_call(w, "put", &q, sent_us, true, code);
+    return end_call(w, "put", q, sent_us, true, code);
 }
 
 static int call_add(struct worker *w, const struct fence *fence)
 {
     struct name key = key_name(w, "n", draw(w, COUNTERS));
-    struct request q = {};
+    struct json_writer *q = NEW_REQUEST;
     int64_t by = draw_amount(w), sum;
-    say(&q, "\"key\":\"%s\",\"by\":%" PRId64, key.text, by);
-    set_fence(w, fence, &q);
+    json_fields(q, "key", key.text, "by", by);
+    set_fence(w, fence, q);
     uint64_t sent_us = begin_call(w);
     int code = client_add(w->client, slice_str(key.text), by, 0, &w->reply, &sum, nullptr);
-    return end_call(w, "add", &q, sent_us, true, code);
+    return end_call(w, "add", q, sent_us, true, code);
 }
 
 /* With `version` 0, the delete has no condition. */
 static void call_delete(struct worker *w, struct name key, uint64_t version)
 {
-    struct request q = {};
-    say(&q, "\"key\":\"%s\"", key.text);
-    if (version)
-        say(&q, ",\"if\":[{\"key\":\"%s\",\"version\":%" PRIu64 "}]", key.text, version);
-    set_fence(w, nullptr, &q);
+    struct json_writer *q = NEW_REQUEST;
+    json_fields(
+        q, "key", key.text, "if",
+        JSON_IF(version, JSON_ARRAY_OF(JSON_OBJECT_OF("key", key.text, "version", version))));
+    set_fence(w, nullptr, q);
     uint64_t sent_us = begin_call(w);
     int code =
         client_delete(w->client, slice_str(key.text), version ? CONDITION_VERSION : CONDITION_NONE,
                       version, &w->reply, nullptr);
-    end_call(w, "delete", &q, sent_us, true, code);
+    end_call(w, "delete", q, sent_us, true, code);
 }
 
 static int call_lock(struct worker *w, struct name key, struct client_life life)
 {
     struct name value = new_value(w);
-    struct request q = {};
-    say(&q, "\"key\":\"%s\",\"value\":\"%s\"", key.text, value.text);
-    say_life(&q, life);
-    set_fence(w, nullptr, &q);
+    struct json_writer *q = NEW_REQUEST;
+    json_fields(q, "key", key.text, "value", value.text);
+    say_life(q, life);
+    set_fence(w, nullptr, q);
     uint64_t sent_us = begin_call(w);
     int code = client_lock(w->client, slice_str(key.text), slice_str(value.text), life,
                            draw(w, 4) ? draw(w, WAIT_MAX_MS) : 0, &w->reply, nullptr);
-    return end_call(w, "lock", &q, sent_us, true, code);
+    return end_call(w, "lock", q, sent_us, true, code);
 }
 
 /* `call` is one of the client's calls on a lease, and `number` its TTL or its lease. */
@@ -196,12 +187,12 @@ static int call_lease(struct worker *w, const char *kind,
                       int (*call)(struct client *, uint64_t, struct client_reply *, struct err *),
                       uint64_t number)
 {
-    struct request q = {};
+    struct json_writer *q = NEW_REQUEST;
     if (call != client_lease_grant)
-        say(&q, "\"lease\":\"%" PRIu64 "\"", number);
-    set_fence(w, nullptr, &q);
+        json_fields(q, "lease", json_decimal(number));
+    set_fence(w, nullptr, q);
     uint64_t sent_us = begin_call(w);
-    return end_call(w, kind, &q, sent_us, true, call(w->client, number, &w->reply, nullptr));
+    return end_call(w, kind, q, sent_us, true, call(w->client, number, &w->reply, nullptr));
 }
 
 /* ---- txn: read some keys, and write on conditions about them ---- */
@@ -209,71 +200,69 @@ static int call_lease(struct worker *w, const char *kind,
 /* Reads `count` consecutive keys. `result` may be NULL. */
 static int read_keys(struct worker *w, uint32_t first, uint32_t count, struct reply_txn *result)
 {
-    struct request q = {};
-    say(&q, "\"then\":[");
+    struct json_writer *q = NEW_REQUEST;
+    json_fields(q, "then", JSON_OPEN_ARRAY);
     for (uint32_t i = 0; i < count; i++)
-        say(&q, "{\"op\":\"get\",\"key\":\"%s\"},",
-            key_name(w, "k", (first + i) % w->load->keys).text);
-    say(&q, "{\"op\":\"get\",\"key\":\"%s\"}]", key_name(w, "n", draw(w, COUNTERS)).text);
-    return call_txn(w, &q, nullptr, result);
+        json_write_object(q, "op", "get", "key",
+                          key_name(w, "k", (first + i) % w->load->keys).text);
+    json_write_object(q, "op", "get", "key", key_name(w, "n", draw(w, COUNTERS)).text);
+    json_end(q);
+    return call_txn(w, q, nullptr, result);
 }
 
-static void say_condition(struct worker *w, struct request *q, struct name key,
+static void say_condition(struct worker *w, struct json_writer *q, struct name key,
                           const struct reply_result *read)
 {
     const struct buf *value = &read->item.value;
     uint32_t how = draw(w, 4);
-    say(q, "{\"key\":\"%s\",", key.text);
     if (how == 0)
-        say(q, "\"%s\":true}", read->existed ? "present" : "absent");
+        json_write_object(q, "key", key.text, read->existed ? "present" : "absent", true);
     else if (how == 1 && value->len > 0 && value->len < WORKLOAD_KEY_BYTES)
-        say(q, "\"value\":\"%.*s\"}", (int)value->len, (const char *)value->data);
+        json_write_object(q, "key", key.text, "value", json_bytes(json_contents(value)));
     else
-        say(q, "\"version\":%" PRIu64 "}", read->item.version);
+        json_write_object(q, "key", key.text, "version", read->item.version);
 }
 
 /* A branch begins with a put, whose value shows whether it was applied. */
-static void say_branch(struct worker *w, struct request *q, const char *name)
+static void say_branch(struct worker *w, struct json_writer *q, const char *name)
 {
     uint32_t keys = w->load->keys, first = draw(w, keys), count = 1 + draw(w, READ_KEYS);
-    say(q, "\"%s\":[", name);
+    json_fields(q, name, JSON_OPEN_ARRAY);
     for (uint32_t i = 0; i < count && i < keys; i++) {
         struct name key = key_name(w, "k", (first + i) % keys);
         if (draw(w, 4) == 0)
-            say(q, "{\"op\":\"get\",\"key\":\"%s\"},", key.text);
+            json_write_object(q, "op", "get", "key", key.text);
         if (i > 0 && draw(w, 3) == 0)
-            say(q, "{\"op\":\"delete\",\"key\":\"%s\"},", key.text);
+            json_write_object(q, "op", "delete", "key", key.text);
         else
-            say(q, "{\"op\":\"put\",\"key\":\"%s\",\"value\":\"%s\"},", key.text,
-                new_value(w).text);
+            json_write_object(q, "op", "put", "key", key.text, "value", new_value(w).text);
     }
-    if (draw(w, 2) == 0)
-        say(q, "{\"op\":\"add\",\"key\":\"%s\",\"by\":%" PRId64 "},",
-            key_name(w, "n", draw(w, COUNTERS)).text, draw_amount(w));
-    say(q, "{\"op\":\"get\",\"key\":\"%s\"}]", key_name(w, "k", draw(w, keys)).text);
+    if (draw(w, 2) == 0) {
+        const int64_t by = draw_amount(w);
+        json_write_object(q, "op", "add", "key", key_name(w, "n", draw(w, COUNTERS)).text, "by",
+                          by);
+    }
+    json_write_object(q, "op", "get", "key", key_name(w, "k", draw(w, keys)).text);
+    json_end(q);
 }
 
 static void write_on_conditions(struct worker *w, uint32_t first, const struct reply_txn *read)
 {
-    struct request q = {};
+    struct json_writer *q = NEW_REQUEST;
     struct fence fence = {key_name(w, "k", first), read->results[0].item.version};
     uint32_t what = draw(w, 10);
     if (what == 0) {
         call_put(w, key_name(w, "k", draw(w, w->load->keys)), (struct client_life){}, &fence);
         return;
     }
-    say(&q, "\"if\":[");
-    for (uint32_t i = 0; i + 1 < read->count; i++) {
-        say(&q, "%s", i > 0 ? "," : "");
-        say_condition(w, &q, key_name(w, "k", (first + i) % w->load->keys), &read->results[i]);
-    }
-    say(&q, "],");
-    say_branch(w, &q, "then");
-    if (draw(w, 2) == 0) {
-        say(&q, ",");
-        say_branch(w, &q, "else");
-    }
-    call_txn(w, &q, what < 3 ? &fence : nullptr, nullptr);
+    json_fields(q, "if", JSON_OPEN_ARRAY);
+    for (uint32_t i = 0; i + 1 < read->count; i++)
+        say_condition(w, q, key_name(w, "k", (first + i) % w->load->keys), &read->results[i]);
+    json_end(q);
+    say_branch(w, q, "then");
+    if (draw(w, 2) == 0)
+        say_branch(w, q, "else");
+    call_txn(w, q, what < 3 ? &fence : nullptr, nullptr);
 }
 
 void txn_load_step(struct worker *w)
@@ -296,7 +285,7 @@ void txn_load_step(struct worker *w)
 void watch_load_step(struct worker *w)
 {
     struct name key = key_name(w, "k", draw(w, w->load->keys));
-    struct request q = {};
+    struct json_writer *q = NEW_REQUEST;
     uint32_t what = draw(w, 100);
     if (what < 40) {
         call_put(w, key, (struct client_life){}, nullptr);
@@ -308,8 +297,8 @@ void watch_load_step(struct worker *w)
     } else if (what < 70) {
         call_add(w, nullptr);
     } else {
-        say_branch(w, &q, "then");
-        call_txn(w, &q, nullptr, nullptr);
+        say_branch(w, q, "then");
+        call_txn(w, q, nullptr, nullptr);
     }
 }
 

@@ -14,6 +14,7 @@
 #include "lib/base/json_text.h"
 #include "lib/check/run/versioned.h"
 #include "lib/client/watch.h"
+#include "lib/json/api_write.h"
 
 enum {
     STREAM_MAX_MS = 3000,
@@ -59,36 +60,38 @@ static void from_text(const struct watcher *t, char out[24])
 
 static void record_watch(const struct watcher *t, uint64_t sent_us)
 {
-    char request[TEXT_BYTES], from[24];
+    char from[24];
+    struct buf request;
     from_text(t, from);
-    snprintf(request, sizeof(request), "\"%s\":\"%s\",\"from\":\"%s\"",
-             t->one_key ? "key" : "prefix", t->selected, from);
-    record(t, request, slice_of(nullptr, 0), sent_us);
+    buf_init(&request, TEXT_BYTES);
+    ASSERT(json_append(&request, t->one_key ? "key" : "prefix", t->selected, "from", from) == 0);
+    record(t, (const char *)request.data, slice_of(nullptr, 0), sent_us);
+    buf_release(&request);
 }
 
-static int encode_event(const struct reply_event *e, struct buf *out)
+static void put_event(struct json_writer *w, const struct reply_event *e)
 {
-    int code = buf_printf(out, "{\"op\":\"%s\",%s", e->deleted ? "delete" : "put",
-                          e->expired ? "\"expired\":true," : "");
-    code = code ? code : reply_item_encode(&e->item, out);
+    json_begin(w, "op", e->deleted ? "delete" : "put", "expired", JSON_IF_TRUE(e->expired));
+    reply_item_fields(w, &e->item);
     if (e->has_before) {
-        code = code ? code : buf_append_str(out, ",\"before\":{");
-        code = code ? code : reply_item_encode(&e->before, out);
-        code = code ? code : buf_append_byte(out, '}');
+        json_fields(w, "before", JSON_OPEN_OBJECT);
+        reply_item_fields(w, &e->before);
+        json_end(w);
     }
-    return code ? code : buf_append_byte(out, '}');
+    json_end(w);
 }
 
 static void record_line(const struct watcher *t, const struct reply_events *line)
 {
     struct buf text;
     buf_init(&text, LINE_BYTES_MAX);
-    ASSERT(buf_printf(&text, "{%s\"events\":[", line->initial ? "\"initial\":true," : "") == 0);
+    struct json_writer *w = JSON_TO(&text);
+    json_begin(w, "initial", JSON_IF_TRUE(line->initial), "events", JSON_OPEN_ARRAY);
     for (size_t i = 0; i < line->count; i++)
-        ASSERT(buf_append_str(&text, i > 0 ? "," : "") == 0 &&
-               encode_event(&line->events[i], &text) == 0);
-    ASSERT(buf_printf(&text, "],\"next\":%" PRIu64 ",\"index\":%" PRIu64 "}", line->next,
-                      line->index) == 0);
+        put_event(w, &line->events[i]);
+    json_end(w);
+    json_fields(w, "next", line->next, "index", line->index);
+    ASSERT(json_end(w) == 0);
     record(t, nullptr, slice_of(text.data, text.len), 0);
     buf_release(&text);
 }

@@ -7,6 +7,7 @@
 
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
+#include "lib/base/json_writer.h"
 #include "lib/base/mem.h"
 #include "lib/check/run/refusal.h"
 #include "lib/check/run/versioned.h"
@@ -303,8 +304,7 @@ enum record_end worker_batch(struct worker *w, struct slice ops)
     struct record_result result = {};
     struct buf body;
     buf_init(&body, ops.len + 16);
-    ASSERT(buf_append_str(&body, "{\"ops\":") == 0 && buf_append(&body, ops.data, ops.len) == 0 &&
-           buf_append_byte(&body, '}') == 0);
+    ASSERT(json_write_object(JSON_TO(&body), "ops", json_raw(ops)) == 0);
     invoke(w, &call);
     int code = load_speaks_etcd(w->load)
                    ? batch_as_txn(w, slice_of(body.data, body.len))

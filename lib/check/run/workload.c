@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "lib/base/check.h"
+#include "lib/base/json_writer.h"
 #include "lib/base/opt.h"
 #include "lib/check/run/versioned.h"
 
@@ -257,18 +258,16 @@ static void write_bundle(struct worker *w, uint32_t group, const char *value)
     struct buf ops;
     bundle_prefix(w, group, prefix);
     buf_init(&ops, BUNDLE_TEXT_BYTES);
-    for (int i = 0; i < SHEETS; i++) {
-        const char *lead = i ? "," : "[";
-        ASSERT((value ? buf_printf(&ops, "%s{\"op\":\"put\",\"key\":\"%s%d\",\"value\":\"%s\"}",
-                                   lead, prefix, i, value)
-                      : buf_printf(&ops, "%s{\"op\":\"delete\",\"key\":\"%s%d\"}", lead, prefix,
-                                   i)) == 0);
-    }
+    struct json_writer *json = JSON_TO(&ops);
+    json_write(json, JSON_OPEN_ARRAY);
+    for (int i = 0; i < SHEETS; i++)
+        json_write_object(json, "op", value ? "put" : "delete", "key",
+                          JSON_FORMAT("%s%d", prefix, i), "value", JSON_IF(value, value));
     /* In etcd, deletes that find no key get no revision. This key is not part of the bundle. */
     if (!value && load_speaks_etcd(w->load))
-        ASSERT(buf_printf(&ops, ",{\"op\":\"put\",\"key\":\"%.*s\",\"value\":\"deleted\"}",
-                          (int)strlen(prefix) - 1, prefix) == 0);
-    ASSERT(buf_append_byte(&ops, ']') == 0);
+        json_write_object(json, "op", "put", "key", slice_of(prefix, strlen(prefix) - 1), "value",
+                          "deleted");
+    ASSERT(json_end(json) == 0);
     worker_batch(w, slice_of(ops.data, ops.len));
     buf_release(&ops);
 }

@@ -278,14 +278,14 @@ static json_t *next_of_grpc(struct stream *s, struct call *call)
 
 static json_t *gateway_result(const struct stream *s, const struct call *call, struct slice json)
 {
-    static const char wrapper[] = "{\"result\":";
+    static const char result_pattern[] = "{\"result\":";
     const struct etcd_method *m = etcd_method_named(call->kind->method);
     bool wrapped = m->shape == ETCD_STREAMS || m->shape == ETCD_DUPLEX;
     struct slice rest = json;
     struct buf part;
     buf_init(&part, BUFFER_BYTES);
-    if (wrapped && strncmp((const char *)json.data, wrapper, strlen(wrapper)) == 0)
-        rest = slice_of(json.data + strlen(wrapper), json.len - strlen(wrapper));
+    if (wrapped && strncmp((const char *)json.data, result_pattern, strlen(result_pattern)) == 0)
+        rest = slice_of(json.data + strlen(result_pattern), json.len - strlen(result_pattern));
     if (s->status != 200 || transcode_from_json(&rest, m->response, &part, nullptr) != 0 ||
         slice_compare(rest, slice_str(wrapped ? "}" : "")) != 0)
         violated(PROMISE_PROTOCOL, call->keys, "%s: the response %d %.300s is malformed",
@@ -297,13 +297,13 @@ static json_t *gateway_result(const struct stream *s, const struct call *call, s
 
 static json_t *next_of_gateway(struct stream *s, struct call *call)
 {
-    static const char failure[] = "{\"error\":";
+    static const char error_pattern[] = "{\"error\":";
     struct buf line;
     if (s->complete && s->body.len > 0 && s->body.data[s->body.len - 1] != '\n')
         buf_append_byte(&s->body, '\n');
     if (!stream_line(s, &line))
         return nullptr;
-    json_t *message = strncmp((const char *)line.data, failure, strlen(failure)) == 0
+    json_t *message = strncmp((const char *)line.data, error_pattern, strlen(error_pattern)) == 0
                           ? gateway_error(s, call, &line)
                           : gateway_result(s, call, slice_of(line.data, line.len));
     buf_release(&line);

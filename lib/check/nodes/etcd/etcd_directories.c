@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "lib/base/check.h"
+#include "lib/base/json_writer.h"
 #include "lib/check/nodes/etcd/conversion_internal.h"
 #include "lib/etcd_files/bolt_write.h"
 #include "lib/etcd_files/wal_write.h"
@@ -102,11 +103,11 @@ static struct slice change_of(const struct etcd_entry *e)
     const char *url = last > 0 ? world.nodes[last].peer_url : former_url(0, 0);
     const struct disk_change changes[] = {
         {DISK_ADD_LEARNER, FIRST_ID + last,
-         slice_str(text("{\"peerURLs\":[\"%s\"],\"isLearner\":true}", url))},
+         slice_str(text("%s", JSON_SHORT("peerURLs", JSON_ARRAY_OF(url), "isLearner", true)))},
         {DISK_ADD, FIRST_ID + last, slice_str("{\"peerURLs\":null,\"isPromote\":true}")},
         {DISK_REMOVE, FORMER_ID, slice_str("")},
         {DISK_UPDATE, FIRST_ID,
-         slice_str(text("{\"peerURLs\":[\"%s\"]}", world.nodes[0].peer_url))}};
+         slice_str(text("%s", JSON_SHORT("peerURLs", JSON_ARRAY_OF(world.nodes[0].peer_url))))}};
     return nested(&disk_change_message, &changes[e->kind - ETCD_ADDS_LEARNER]);
 }
 

@@ -2,6 +2,7 @@
 #include <string.h>
 #include <sys/param.h>
 
+#include "lib/base/json_writer.h"
 #include "lib/check/nodes/fault/load_internal.h"
 
 /* It is longer than any wait that a scene justifies, so that no refusal has an excuse. */
@@ -73,17 +74,20 @@ struct puts {
 
 static void add_transaction(struct buf *body, struct prng *p, struct puts puts)
 {
-    buf_append_str(body, "{\"then\":[");
+    struct json_writer *w = JSON_TO(body);
+    struct buf value;
+    buf_init(&value, puts.value_bytes);
+    json_begin(w, "then", JSON_OPEN_ARRAY);
     for (uint64_t i = 0; i < puts.count; i++) {
-        buf_printf(body, "%s{\"op\":\"put\",\"key\":\"%s%" PRIu64 "\",", i > 0 ? "," : "",
-                   puts.prefix, puts.first + i);
-        if (puts.ttl_ms > 0)
-            buf_printf(body, "\"ttl\":\"%" PRIu64 "ms\",", puts.ttl_ms);
-        buf_append_str(body, "\"value\":\"");
-        add_letters(body, p, puts.value_bytes);
-        buf_append_str(body, "\"}");
+        buf_clear(&value);
+        add_letters(&value, p, puts.value_bytes);
+        json_write_object(w, "op", "put", "key",
+                          JSON_FORMAT("%s%" PRIu64, puts.prefix, puts.first + i), "ttl",
+                          JSON_IF(puts.ttl_ms, JSON_FORMAT("%" PRIu64 "ms", puts.ttl_ms)), "value",
+                          json_contents(&value));
     }
-    buf_append_str(body, "]}");
+    json_finish(w);
+    buf_release(&value);
 }
 
 /* ---- the noisy client ---- */

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "lib/api/api.h"
+#include "lib/base/json_writer.h"
 #include "lib/base/mem.h"
 #include "lib/check/nodes/fault/narrow_internal.h"
 
@@ -202,7 +203,7 @@ static json_t *call_quietly(const char *path, const char *body)
 
 static void renew_lock(void)
 {
-    const json_t *reply = call_quietly("lease/keepalive", text("{\"ID\":%d}", LOCK_LEASE));
+    const json_t *reply = call_quietly("lease/keepalive", JSON_SHORT("ID", (int64_t)LOCK_LEASE));
     if (gateway_integer(json_object_get(reply, "result"), "TTL") == 0)
         violated(PROMISE_FENCES, ALL_KEYS, "the quiet client has lost its lock: %s",
                  json_shown(reply));
@@ -211,7 +212,7 @@ static void renew_lock(void)
 static void run_quiet_client(void *)
 {
     for (; !quiet.stops; os_sleep(QUIET_PAUSE_US)) {
-        call_quietly("kv/put", text("{\"key\":\"%s\"}", gateway_encoded("a/small")));
+        call_quietly("kv/put", JSON_SHORT("key", gateway_encoded("a/small")));
         os_sleep(QUIET_PAUSE_US);
         renew_lock();
     }
@@ -224,9 +225,9 @@ void narrow_quiet_begin(const struct node *n, uint64_t call_us)
     quiet.node = n;
     quiet.call_us = call_us;
     quiet.runs = true;
-    call_quietly("lease/grant", text("{\"ID\":%d,\"TTL\":%d}", LOCK_LEASE, LOCK_TTL_S));
+    call_quietly("lease/grant", JSON_SHORT("ID", (int64_t)LOCK_LEASE, "TTL", (int64_t)LOCK_TTL_S));
     call_quietly("lock/lock",
-                 text("{\"name\":\"%s\",\"lease\":%d}", gateway_encoded("a/lock"), LOCK_LEASE));
+                 JSON_SHORT("name", gateway_encoded("a/lock"), "lease", (int64_t)LOCK_LEASE));
     os_thread(run_quiet_client, nullptr);
 }
 

@@ -5,6 +5,7 @@
  */
 #include <string.h>
 
+#include "lib/base/json_writer.h"
 #include "lib/base/program.h"
 #include "lib/check/nodes/client/client_internal.h"
 #include "lib/check/nodes/operator/operator_internal.h"
@@ -63,9 +64,9 @@ static void insist(const struct node *n, const char *path, const char *body, con
 static void remove_and_add_member(struct node *n)
 {
     tell("operator", "removes %s, and adds it again", n->host->name);
-    insist(n, "/v3/cluster/member/remove", text("{\"ID\":\"%" PRIu64 "\"}", damage_of(n)->id),
+    insist(n, "/v3/cluster/member/remove", JSON_SHORT("ID", json_decimal(damage_of(n)->id)),
            "member not found");
-    insist(n, "/v3/cluster/member/add", text("{\"peerURLs\":[\"%s\"]}", n->peer_url),
+    insist(n, "/v3/cluster/member/add", JSON_SHORT("peerURLs", JSON_ARRAY_OF(n->peer_url)),
            "already exists");
     damage_erase(n);
     n->start[0] = cluster_option(n->cluster);

@@ -11,6 +11,7 @@
 #include <sys/stat.h>
 
 #include "lib/base/check.h"
+#include "lib/base/json_writer.h"
 #include "lib/base/program.h"
 #include "lib/check/nodes/fault/space_internal.h"
 #include "lib/check/nodes/operator/operator_internal.h"
@@ -50,7 +51,7 @@ static bool complains_of(const char *words)
 
 static const char *credentials(void)
 {
-    return text("{\"name\":\"root\",\"password\":\"%s\"}", "secret");
+    return "{\"name\":\"root\",\"password\":\"secret\"}";
 }
 
 /* Returns the reply, or NULL if the call has failed. */
@@ -114,15 +115,10 @@ static uint64_t revision_of(const json_t *reply)
     return gateway_integer(json_object_get(reply, "header"), "revision");
 }
 
-static const char *key_request(const char *key, const char *more)
-{
-    return text("{\"key\":\"%s\"%s}", gateway_encoded(key), more);
-}
-
-static const char *data_request(const char *more)
-{
-    return key_request("fill/", text(",\"range_end\":\"%s\"%s", gateway_encoded("fill0"), more));
-}
+/* These make a request for a key, and for all keys of the data. The arguments that follow are its other fields. */
+#define KEY_REQUEST(key, ...) JSON_SHORT("key", gateway_encoded(key) __VA_OPT__(, ) __VA_ARGS__)
+#define DATA_REQUEST(...)                                                                          \
+    KEY_REQUEST("fill/", "range_end", gateway_encoded("fill0") __VA_OPT__(, ) __VA_ARGS__)
 
 static const char *data_key(unsigned number)
 {
@@ -162,7 +158,7 @@ void space_set_up(void)
         enable_users();
     if (world.plan.clusters > 1)
         connect_clusters();
-    insist(nullptr, "kv/put", key_request("fill", ""), nullptr);
+    insist(nullptr, "kv/put", KEY_REQUEST("fill"), nullptr);
     space_write_probe();
 }
 
@@ -186,12 +182,15 @@ static bool write_batch(bool may_be_refused)
     uint64_t began = os_now();
     const json_t *reply;
     struct buf body = {.max = BUFFER_BYTES};
-    buf_printf(&body, "{\"compare\":[%s],\"success\":[",
-               key_request("fill", ",\"result\":\"GREATER\",\"target\":\"VERSION\""));
+    struct json_writer *w = JSON_TO(&body);
+    json_begin(w, "compare",
+               JSON_ARRAY_OF(JSON_OBJECT_OF("key", gateway_encoded("fill"), "result", "GREATER",
+                                            "target", "VERSION")),
+               "success", JSON_OPEN_ARRAY);
     for (unsigned i = first; i < first + batch_keys(); i++)
-        buf_printf(&body, "%s{\"request_put\":{\"key\":\"%s\",\"value\":\"%s\"}}",
-                   i > first ? "," : "", data_key(i), stored_value());
-    buf_printf(&body, "]}");
+        json_write_object(w, "request_put",
+                          JSON_OBJECT_OF("key", data_key(i), "value", stored_value()));
+    json_finish(w);
     keys_most = first + batch_keys();
     while (!(reply = attempt(node_among(&chance, nullptr), "kv/txn", (const char *)body.data)) &&
            !(may_be_refused && complains_of("space exceeded") && ++refusals == REFUSALS_MAX))
@@ -220,7 +219,7 @@ bool space_write(uint64_t bytes, uint64_t duration, bool may_be_refused)
 
 void space_write_probe(void)
 {
-    insist(nullptr, "kv/put", key_request(text("flag%u", ++probes), ""), nullptr);
+    insist(nullptr, "kv/put", KEY_REQUEST(text("flag%u", ++probes)), nullptr);
 }
 
 /* ---- reads ---- */
@@ -228,9 +227,8 @@ void space_write_probe(void)
 bool space_has_probe(const struct node *n)
 {
     complaint = text("%s lacks the last write", n->host->name);
-    return has(
-        attempt(n, "kv/range", key_request(text("flag%u", probes), ",\"serializable\":true")),
-        "kvs");
+    return has(attempt(n, "kv/range", KEY_REQUEST(text("flag%u", probes), "serializable", true)),
+               "kvs");
 }
 
 void space_log_in(void)
@@ -244,7 +242,7 @@ void space_log_in(void)
 
 void space_read(void)
 {
-    const json_t *reply = insist(nullptr, "kv/range", data_request(",\"limit\":1"), nullptr);
+    const json_t *reply = insist(nullptr, "kv/range", DATA_REQUEST("limit", 1U), nullptr);
     const json_t *first = json_array_get(json_object_get(reply, "kvs"), 0);
     uint64_t count = gateway_integer(reply, "count");
     if (count < keys_least || count > keys_most ||
@@ -269,8 +267,8 @@ bool space_read_history(void)
         i++;
     if (i == batch_count)
         return false;
-    const char *at = text(",\"revision\":%" PRIu64, batches[i].revision - 1);
-    if (insist(nullptr, "kv/range", key_request("fill", at), "has been compacted"))
+    if (insist(nullptr, "kv/range", KEY_REQUEST("fill", "revision", batches[i].revision - 1),
+               "has been compacted"))
         return true;
     if (is_in_history(i, HISTORY_MARGIN_S / 2) && !majority_lacked_space())
         violated(PROMISE_WATCHES, ALL_KEYS,
@@ -296,12 +294,12 @@ void space_back_up(void)
 
 static void stop_writes(void)
 {
-    insist(nullptr, "kv/deleterange", key_request("fill", ""), nullptr);
+    insist(nullptr, "kv/deleterange", KEY_REQUEST("fill"), nullptr);
 }
 
 void space_delete_nothing(void)
 {
-    insist(nullptr, "kv/deleterange", key_request("flag0", ""), nullptr);
+    insist(nullptr, "kv/deleterange", KEY_REQUEST("flag0"), nullptr);
 }
 
 void space_delete_some(void)
@@ -310,14 +308,14 @@ void space_delete_some(void)
     stop_writes();
     for (unsigned i = 0; i < written;) {
         struct buf body = {.max = BUFFER_BYTES};
-        buf_printf(&body, "{\"success\":[");
-        for (unsigned count = 0; i < written && count < BATCH_KEYS; i += i % 5 == 0 ? 1 : 4) {
-            buf_printf(&body, "%s{\"request_delete_range\":{\"key\":\"%s\"}}", count++ ? "," : "",
-                       data_key(i));
+        struct json_writer *w = JSON_TO(&body);
+        json_begin(w, "success", JSON_OPEN_ARRAY);
+        for (unsigned count = 0; i < written && count++ < BATCH_KEYS; i += i % 5 == 0 ? 1 : 4) {
+            json_write_object(w, "request_delete_range", JSON_OBJECT_OF("key", data_key(i)));
             keys_least -= i < acknowledged;
             keys_most--;
         }
-        buf_printf(&body, "]}");
+        json_finish(w);
         deleted_at = revision_of(insist(nullptr, "kv/txn", (const char *)body.data, nullptr));
         buf_release(&body);
     }
@@ -333,8 +331,7 @@ static void delete_in_parts(void)
     reach("space: a delete that does not fit succeeds in parts");
     for (unsigned i = 0; i <= batch_count * batch_keys() + BATCH_KEYS; i += BATCH_KEYS)
         insist(nullptr, "kv/deleterange",
-               text("{\"key\":\"%s\",\"range_end\":\"%s\"}", data_key(i), data_key(i + BATCH_KEYS)),
-               nullptr);
+               JSON_SHORT("key", data_key(i), "range_end", data_key(i + BATCH_KEYS)), nullptr);
 }
 
 void space_delete_all(bool may_not_fit)
@@ -342,17 +339,17 @@ void space_delete_all(bool may_not_fit)
     stop_writes();
     if (!world.plan.etcd && one_in(&chance, 2))
         ctl_insist(0, store_urls(), "delete --prefix fill/");
-    else if (!insist(nullptr, "kv/deleterange", data_request(""),
+    else if (!insist(nullptr, "kv/deleterange", DATA_REQUEST(),
                      may_not_fit ? "space exceeded" : nullptr))
         delete_in_parts();
     keys_least = keys_most = 0;
-    deleted_at = revision_of(insist(nullptr, "kv/range", data_request(",\"limit\":1"), nullptr));
+    deleted_at = revision_of(insist(nullptr, "kv/range", DATA_REQUEST("limit", 1U), nullptr));
 }
 
 void space_compact(void)
 {
-    insist(nullptr, "kv/compaction",
-           text("{\"revision\":%" PRIu64 ",\"physical\":true}", deleted_at), "has been compacted");
+    insist(nullptr, "kv/compaction", JSON_SHORT("revision", deleted_at, "physical", true),
+           "has been compacted");
 }
 
 void space_disarm(void)
@@ -360,8 +357,8 @@ void space_disarm(void)
     const json_t *list = insist(nullptr, "maintenance/alarm", "{}", nullptr);
     EACH_IN(alarm, list, "alarms")
         attempt(node_among(&chance, nullptr), "maintenance/alarm",
-                text("{\"action\":\"DEACTIVATE\",\"memberID\":\"%s\",\"alarm\":\"NOSPACE\"}",
-                     string_of(alarm, "memberID")));
+                JSON_SHORT("action", "DEACTIVATE", "memberID", string_of(alarm, "memberID"),
+                           "alarm", "NOSPACE"));
 }
 
 /* ---- Defragment ---- */
@@ -383,8 +380,7 @@ static uint64_t state_file_bytes(const struct node *n)
 static bool has_forgotten_deletes(const struct node *n)
 {
     uint64_t revision = world.plan.etcd ? deleted_at - 1 : deleted_at;
-    const char *before = text(",\"serializable\":true,\"revision\":%" PRIu64, revision);
-    if (!attempt(n, "kv/range", key_request("fill", before)))
+    if (!attempt(n, "kv/range", KEY_REQUEST("fill", "serializable", true, "revision", revision)))
         return complains_of("has been compacted");
     complaint = text("%s still has the deleted keys in its history", n->host->name);
     return false;

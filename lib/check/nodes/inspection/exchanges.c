@@ -127,8 +127,8 @@ static uint64_t prompt_us(void)
 
 static void keep_field(const struct stream *s, const char *name)
 {
-    const char *label = text("\"%s\":", name), *value = strstr(body_of(s), label);
-    value = value ? value + strlen(label) : "";
+    const char *pattern = text("\"%s\":", name), *value = strstr(body_of(s), pattern);
+    value = value ? value + strlen(pattern) : "";
     value += *value == '"';
     kept = text("%.*s", (int)strcspn(value, "\",}"), value);
 }

@@ -2,6 +2,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "lib/base/json_writer.h"
 #include "lib/check/nodes/client/client_internal.h"
 #include "lib/check/nodes/operator/operator_internal.h"
 
@@ -62,10 +63,14 @@ static bool votes(const struct node *n)
     return n->member && raft_configuration_is_voter(&members()->configuration, id_of(n));
 }
 
+static struct json_value peer_urls_of(const struct node *n)
+{
+    return json_split(slice_str(node_peer_urls(n, "", "")));
+}
+
 static const char *naming(const struct node *n)
 {
-    return text("{\"ID\":\"%" PRIu64 "\",\"peerURLs\":[%s]}", id_of(n),
-                node_peer_urls(n, "\"", "\""));
+    return text("%s", JSON_SHORT("ID", json_decimal(id_of(n)), "peerURLs", peer_urls_of(n)));
 }
 
 /* These two repeat a call until the change has been applied. changes.c checks its acknowledgements. */
@@ -79,8 +84,7 @@ static void remove_from_list(struct prng *p, struct node *n)
 
 static void add_to_list(struct prng *p, struct node *n, bool learner)
 {
-    const char *request = text("{\"peerURLs\":[%s],\"isLearner\":%s}",
-                               node_peer_urls(n, "\"", "\""), learner ? "true" : "false");
+    const char *request = JSON_SHORT("peerURLs", peer_urls_of(n), "isLearner", learner);
     for (uint64_t began = os_now(); !n->member;)
         if (!post(p, "/v3/cluster/member/add", request) || !n->member)
             pause_since(began);

@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "lib/base/json_writer.h"
 #include "lib/check/run/admin.h"
 #include "lib/check/run/fault/fault.h"
 #include "lib/kv/shard/shard.h"
@@ -61,8 +62,8 @@ static void begin_disk_stall(struct fault_run *f)
     char json[JSON_BYTES] = "{\"kind\":\"disk-stall\"}";
     f->targets = fault_minority(f);
     if (prng_chance(&f->prng, 1, 2))
-        snprintf(json, sizeof(json), "{\"kind\":\"fsync-delay\",\"delay_ms\":%" PRIu64 "}",
-                 20 + prng_below(&f->prng, SYNC_DELAY_MAX_MS));
+        json_into(json, sizeof(json), "kind", "fsync-delay", "delay_ms",
+                  20 + prng_below(&f->prng, SYNC_DELAY_MAX_MS));
     give(f, json, false);
 }
 
@@ -86,20 +87,14 @@ static int64_t either_way(struct fault_run *f, uint64_t most)
 
 static void begin_clock_jump(struct fault_run *f)
 {
-    char json[JSON_BYTES];
     f->targets = fault_minority(f);
-    snprintf(json, sizeof(json), "{\"kind\":\"clock-offset\",\"offset_ms\":%" PRId64 "}",
-             either_way(f, JUMP_MAX_MS));
-    give(f, json, false);
+    give(f, JSON_SHORT("kind", "clock-offset", "offset_ms", either_way(f, JUMP_MAX_MS)), false);
 }
 
 static void begin_clock_drift(struct fault_run *f)
 {
-    char json[JSON_BYTES];
     f->targets = fault_minority(f);
-    snprintf(json, sizeof(json), "{\"kind\":\"clock-rate\",\"ppm\":%" PRId64 "}",
-             either_way(f, DRIFT_MAX_PPM));
-    give(f, json, false);
+    give(f, JSON_SHORT("kind", "clock-rate", "ppm", either_way(f, DRIFT_MAX_PPM)), false);
 }
 
 const char *fault_draw_point(struct prng *p)
@@ -111,11 +106,8 @@ const char *fault_draw_point(struct prng *p)
 
 static void begin_crash(struct fault_run *f)
 {
-    char json[JSON_BYTES];
     f->targets = fault_minority(f);
-    snprintf(json, sizeof(json), "{\"kind\":\"crash\",\"point\":\"%s\"}",
-             fault_draw_point(&f->prng));
-    give(f, json, true);
+    give(f, JSON_SHORT("kind", "crash", "point", fault_draw_point(&f->prng)), true);
 }
 
 /* Chooses among the steps that recur during a run, and prefers those that have had no crash yet. */
@@ -133,8 +125,9 @@ static unsigned draw_step(struct fault_run *f)
 void fault_crash_at_step(const struct fleet *c, const char *point, unsigned step, char *json,
                          size_t bytes)
 {
-    snprintf(json, bytes, "{\"kind\":\"crash\",\"point\":\"%s\",\"step\":\"%s%s\"}", point,
-             c->sharded ? "shard-" : "", (c->sharded ? shard_step_names : mirror_step_names)[step]);
+    json_into(json, bytes, "kind", "crash", "point", point, "step",
+              JSON_FORMAT("%s%s", c->sharded ? "shard-" : "",
+                          (c->sharded ? shard_step_names : mirror_step_names)[step]));
 }
 
 static void begin_crash_at_step(struct fault_run *f)
