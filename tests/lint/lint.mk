@@ -10,7 +10,7 @@ export LINT_BASELINE ?= d21bcb39
 lint_cflags = -std=c23 $(DEFINES) -DRAFTKV_TEST_VFS $(filter-out -Werror,$(WARNINGS)) -Werror $(PKG_CFLAGS) -idirafter lib/public
 verdicts = LINT_CFLAGS='$(lint_cflags)' LINT_OUT=$(BUILD)/lint LINT_SAMPLE=$(LINT_SAMPLE) JOBS=$(JOBS) tests/lint/verdicts.py
 
-linters := $(addprefix lint-,layers pure words links conformance man museum tiers)
+linters := $(addprefix lint-,layers pure words json links conformance man museum tiers)
 file_linters := $(addprefix lint-,format spelling shell assertions python ruff mypy scripts modules go vet tidy tidy-new)
 .PHONY: lint lint-all $(linters) $(file_linters)
 lint:
@@ -28,6 +28,8 @@ lint-layers:
 	@tests/lint/reserved.sh
 lint-words:
 	@tests/lint/words.sh
+lint-json:
+	@tests/lint/json_literals.py
 lint-links:
 	@tests/lint/links.py
 lint-pure: $(call objects,$(filter lib/raft/% lib/replica/% lib/policy/%,$(lib_sources)))
