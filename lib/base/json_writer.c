@@ -12,7 +12,8 @@
 
 constexpr size_t PIECE_BYTES = 512;
 constexpr size_t ESCAPE_BYTES_MAX = 6;
-constexpr size_t NAME_BYTES = 48; /* a longer name takes the slower way of any other text */
+constexpr size_t NAME_BYTES = 32; /* of a usual field, with the comma and the opening quote */
+constexpr size_t USUAL_FIELD_BYTES = NAME_BYTES + 2 + DECIMAL_BYTES;
 constexpr size_t FIXED_BYTES = 310 + 1 + UINT8_MAX + 1; /* DBL_MAX with a sign and all places */
 
 /* ---- output ---- */
@@ -27,7 +28,7 @@ static void put_slowly(struct json_writer *w, const void *data, size_t len)
 {
     if (w->out)
         w->code = buf_append(w->out, data, len);
-    else if (fwrite(data, 1, len, w->file) != len)
+    else if (w->write(data, 1, len, w->file) != len)
         w->code = ERR_IO;
 }
 
@@ -227,29 +228,62 @@ static inline void put_colon(struct json_writer *w)
         put_byte(w, ' ');
 }
 
-/* Nearly every name is short and needs no escapes, and is then copied as it is. */
 static void put_name(struct json_writer *w, const char *name, bool is_base64)
 {
-    char quoted[1 + NAME_BYTES];
-    size_t len = 0;
-    quoted[0] = '"';
-    for (; len < NAME_BYTES && (uint8_t)name[len] < 0x80 && !escapes[(uint8_t)name[len]]; len++)
-        quoted[1 + len] = name[len];
     separate(w);
-    put(w, quoted, 1 + len);
-    if (name[len])
-        put_repaired(w, slice_str(name + len));
+    put_byte(w, '"');
+    put_repaired(w, slice_str(name));
     if (is_base64)
         put_word(w, "_base64");
     put_colon(w);
 }
 
 static void put_value(struct json_writer *w, const char *name, const struct json_value *v);
+static void put_form(struct json_writer *w, enum json_form form, const struct json_value *v);
+
+/* Returns whether the value is bytes that must be written in base64. */
+static bool is_binary(const struct json_value *v)
+{
+    return (v->form == JSON_FORM_BYTES || v->form == JSON_FORM_PRINTABLE) &&
+           !utf8_valid(v->bytes.data, v->bytes.len);
+}
+
+/* Writes the usual field, whose name is short and needs no escapes, with one test for space. Returns false if the field
+ * or the writer is of another kind, and has then written nothing. */
+static bool put_usual_field(struct json_writer *w, const char *name, const struct json_value *v)
+{
+    struct buf *out = w->out;
+    const bool is_number = v->form == JSON_FORM_UNSIGNED && v->number <= JSON_INTEGER_MAX;
+    if (!out || out->cap - out->len < USUAL_FIELD_BYTES || w->code != 0 || w->spaced || w->blank ||
+        v->form == JSON_FORM_RAW || is_binary(v))
+        return false;
+    char *const start = (char *)out->data + out->len, *to = start;
+    *to = ',';
+    to += w->follows;
+    *to++ = '"';
+    for (; to < start + NAME_BYTES && (uint8_t)*name < 0x80 && !escapes[(uint8_t)*name]; name++)
+        *to++ = *name;
+    if (*name) {
+        *start = 0;
+        return false;
+    }
+    *to++ = '"';
+    *to++ = ':';
+    *to = 0;
+    out->len += (size_t)(to - start) + (is_number ? decimal(v->number, to) : 0);
+    w->follows = is_number;
+    if (!is_number)
+        put_form(w, v->form, v);
+    return true;
+}
 
 static void put_fields(struct json_writer *w, const struct json_value *object)
 {
-    for (size_t i = 0; i < object->count; i++)
-        put_value(w, object->fields[i].name, &object->fields[i].value);
+    for (size_t i = 0; i < object->count; i++) {
+        const struct json_field *f = &object->fields[i];
+        if (f->value.form != JSON_FORM_ABSENT && !put_usual_field(w, f->name, &f->value))
+            put_value(w, f->name, &f->value);
+    }
 }
 
 static void put_split(struct json_writer *w, struct slice text)
@@ -274,19 +308,8 @@ static void put_container(struct json_writer *w, const struct json_value *v)
     json_end(w);
 }
 
-/* Writes a field, or only the value if `name` is NULL. */
-static void put_value(struct json_writer *w, const char *name, const struct json_value *v)
+static void put_form(struct json_writer *w, enum json_form form, const struct json_value *v)
 {
-    enum json_form form = v->form;
-    if (form == JSON_FORM_ABSENT || (form == JSON_FORM_RAW && v->bytes.len == 0))
-        return;
-    const bool is_binary = (form == JSON_FORM_BYTES || form == JSON_FORM_PRINTABLE) &&
-                           !utf8_valid(v->bytes.data, v->bytes.len);
-    if (name)
-        put_name(w, name, is_binary);
-    else if (is_binary)
-        fail(w, ERR_BAD_REQUEST); /* only a name can tell the reader that the text is base64 */
-    separate(w);
     switch (form) {
     case JSON_FORM_OPEN: put_open(w, (char)v->number); return;
     case JSON_FORM_OBJECT:
@@ -303,10 +326,24 @@ static void put_value(struct json_writer *w, const char *name, const struct json
         if (form == JSON_FORM_TEXT && !v->text)
             put_word(w, "null");
         else
-            put_string(w, is_binary ? JSON_FORM_BASE64 : form, v);
+            put_string(w, form, v);
         break;
     }
     w->follows = true;
+}
+
+/* Writes a field, or only the value if `name` is NULL. */
+static void put_value(struct json_writer *w, const char *name, const struct json_value *v)
+{
+    if (v->form == JSON_FORM_ABSENT || (v->form == JSON_FORM_RAW && v->bytes.len == 0))
+        return;
+    const bool is_base64 = is_binary(v);
+    if (name)
+        put_name(w, name, is_base64);
+    else if (is_base64)
+        fail(w, ERR_BAD_REQUEST); /* only a name can tell the reader that the text is base64 */
+    separate(w);
+    put_form(w, is_base64 ? JSON_FORM_BASE64 : v->form, v);
 }
 
 /* ---- the interface ---- */

@@ -39,11 +39,12 @@
 enum { JSON_WRITER_DEPTH_MAX = 16, JSON_FORMAT_BYTES = 256, JSON_SHORT_BYTES = 2048 };
 
 struct json_writer {
-    struct buf *out;   /* exceeding its maximum is ERR_TOO_LARGE */
-    FILE *file;        /* used if `out` is NULL; a failed write is ERR_IO */
-    int code;          /* the first error */
-    bool exact;        /* an integer above JSON_INTEGER_MAX is ERR_INTERNAL */
-    bool spaced;       /* a space follows each comma and colon */
+    struct buf *out;       /* exceeding its maximum is ERR_TOO_LARGE */
+    FILE *file;            /* used if `out` is NULL; a failed write is ERR_IO */
+    typeof(fwrite) *write; /* a pointer, so that libraftkv links no function that can print */
+    int code;              /* the first error */
+    bool exact;            /* an integer above JSON_INTEGER_MAX is ERR_INTERNAL */
+    bool spaced;           /* a space follows each comma and colon */
     const char *blank; /* white space to write once, before the next element or closing bracket */
     bool follows;      /* the next field or element needs a comma */
     uint8_t depth;
@@ -54,6 +55,7 @@ struct json_writer {
 #define JSON_TO(to, ...)                                                                           \
     (&(struct json_writer){.out = _Generic((to), struct buf *: (to), FILE *: nullptr),             \
                            .file = _Generic((to), struct buf *: nullptr, FILE *: (to)),            \
+                           .write = _Generic((to), struct buf *: nullptr, FILE *: fwrite),         \
                            __VA_ARGS__})
 /* A writer that continues the unfinished text in a buffer. `open` has the brackets that this
  * writer is to close, such as "{[". */

@@ -92,7 +92,8 @@ int dropped_list_open(struct dropped_list *l, struct err *err)
     if (!path)
         return 0;
     int fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
-    l->json = (struct json_writer){.file = fd >= 0 ? fdopen(fd, "w") : nullptr, .spaced = true};
+    FILE *file = fd >= 0 ? fdopen(fd, "w") : nullptr;
+    l->json = *JSON_TO(file, .spaced = true);
     if (!l->json.file)
         return err_errno(err, ERR_USAGE, errno, "--json: cannot create %s", path);
     json_begin(&l->json, "dropped", JSON_OPEN_ARRAY);
