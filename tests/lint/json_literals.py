@@ -1,10 +1,10 @@
 #!/usr/bin/python3 -B
 """Refuses JSON that the C of lib and cmd writes by hand; lib/base/json_writer.h writes it.
 
-A string literal, with the literals and macros that adjoin it, counts as such JSON if it has the quoted name of a field,
-or a quoted %s next to a bracket or comma. Three kinds of literal are allowed: a whole document or field into which nothing is
-inserted, the `footer` of a command's help, and the initialiser of a variable whose name ends in `pattern`, which a reader
-searches for.
+A string literal, with the literals and macros that adjoin it, counts as such JSON if it has the quoted name of a
+field, or a quoted %s next to a bracket or comma. Three kinds of literal are allowed: a whole document or field into
+which nothing is inserted, the `footer` of a command's help, and the initialiser of a variable whose name ends in
+`pattern`, which a reader searches for.
 """
 import json
 import re
