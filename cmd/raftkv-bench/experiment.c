@@ -93,7 +93,8 @@ static void note_run(FILE *out, const char *name, const struct bench_result *r)
     }
 }
 
-/* A run that ends early is left out, because its figures would distort those of its load. */
+/* Makes one run, and adds its result to the record. A run that ends early is left out, because its
+ * figures would distort those of its load. */
 static void make_run(struct record *record, const struct bench_options *o, struct slo_set *slo,
                      const char *name)
 {

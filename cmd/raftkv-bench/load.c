@@ -88,7 +88,8 @@ static int parse_value(struct bench_options *o)
 static int parse_workload(struct bench_options *o)
 {
     struct err err;
-    /* Keys that the user has chosen may hold real data, so only a workload that is named overwrites them. */
+    /* Keys that the user has chosen may hold real data, so they are overwritten only if the user
+     * has also named a workload. */
     const bool named = given.workload_word >= 0 || given.ratio_text;
     o->workload =
         *bench_workload_find(given.workload_word >= 0    ? workload_words[given.workload_word]
@@ -183,8 +184,9 @@ static int parse_keys(struct bench_options *o)
     return 0;
 }
 
-/* YCSB loads its records first. Other workloads get their keys if they would certainly find none,
- * or if the loads of an experiment would each find another share of them. */
+/* Returns whether the keys are preloaded although --preload was not given. YCSB loads its records
+ * first. Other workloads get their keys if they would certainly find none, or if the loads of an
+ * experiment would each find a different share of them. */
 static bool preloads_by_default(const struct bench_workload *w)
 {
     if (given.keys_file || program_option_given("preload") || !bench_workload_needs_keys(w))
@@ -210,11 +212,10 @@ static int parse_state(struct bench_options *o)
                            "would change them for the next; use --local, or a workload that reads");
     if (given.prefix_text)
         snprintf(prefix, sizeof(prefix), "%s", given.prefix_text);
-    else if (given.history_path ||
-             o->erases_keys) /* these need keys that are absent at the start */
+    else if (given.history_path || o->erases_keys) /* these need keys absent at the start */
         snprintf(prefix, sizeof(prefix), "bench/%08x-", (unsigned)random_id());
-    else if (bench_workload_coordinates(
-                 &o->workload)) /* a put must not overwrite a counter or a lock */
+    else if (bench_workload_coordinates(&o->workload))
+        /* A put must not overwrite a counter or a lock. */
         snprintf(prefix, sizeof(prefix), "bench/%s-", o->workload.name);
     else
         snprintf(prefix, sizeof(prefix), "bench/");

@@ -15,7 +15,8 @@ static const char lead[] = "RAFTKV_";
 
 static bool sets_option(const char *program, const char *variable)
 {
-    /* The nodes do not get the TLS files, and a result must never contain a secret. */
+    /* Options with these words are left out, because the nodes do not get the TLS files, and a
+     * result must never contain a secret. */
     static const char *const withheld[] = {"tls", "token", "password"};
     char option[OPTION_BYTES] = "--";
     const size_t len = strcspn(variable, "=");

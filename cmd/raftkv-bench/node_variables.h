@@ -1,4 +1,5 @@
-/* The nodes of --local take their options from the environment, so a result records it. */
+/* Lists the environment variables that configure the nodes of --local, so that a result can record
+ * them. */
 #ifndef RAFTKV_CMD_BENCH_NODE_VARIABLES_H
 #define RAFTKV_CMD_BENCH_NODE_VARIABLES_H
 

@@ -30,7 +30,8 @@ int outputs_check_file(const struct program_command *command, const char *option
     return 0;
 }
 
-/* Must be called after outputs_check_file, which creates the report files. */
+/* Refuses two options that name the same file. Must be called after outputs_check_file, which
+ * creates the report files. */
 static int check_files_differ(const struct outputs *o)
 {
     const char *const names[] = {"key-file", "history", "csv", "hdr", "html"};
@@ -149,8 +150,8 @@ static int write_failed(const struct program_command *command, const char *path)
     return command_failed(command, &err);
 }
 
-/* Opening a named pipe blocks until it has a reader, which may never come. SIGINT and SIGTERM,
- * which the load has blocked, are therefore unblocked first. */
+/* Opens a report file for writing. Opening a named pipe blocks until it has a reader, which may
+ * never come. SIGINT and SIGTERM, which the load has blocked, are therefore unblocked first. */
 static FILE *open_report(const char *path)
 {
     sigset_t none;
@@ -160,7 +161,8 @@ static FILE *open_report(const char *path)
     return fopen(path, "we");
 }
 
-/* `file` is what open_report has returned. */
+/* Closes the result of open_report, which may be NULL, and reports any failure to write the file.
+ * Returns an exit status. */
 static int close_report(const struct program_command *command, FILE *file, const char *path)
 {
     if (!file)
