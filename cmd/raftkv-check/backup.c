@@ -61,7 +61,8 @@ static int check_snapshot(const char *path, const struct finding_sink *sink, str
     return code;
 }
 
-/* `scratch` is NULL if no operand has to be unpacked. */
+/* Checks each backup, and reports the results to `sink`. `scratch` is NULL if no operand has to be
+ * unpacked. */
 static int check_all(const char *const *paths, size_t path_count, const char *scratch,
                      const struct finding_sink *sink, struct err *)
 {

@@ -29,7 +29,8 @@ static int run_search(clusters_search *search)
     return report.complete ? EXIT_DONE : EXIT_INCONCLUSIVE;
 }
 
-/* raftkv-sim reports the coverage only of a range, and traces only a single seed. */
+/* Runs raftkv-sim with the seeds from `first` to `last`. That program reports the coverage only of
+ * a range, and traces only a single seed. */
 static int run_seeds(const struct program_command *command, const struct clusters_options *o,
                      uint64_t first, uint64_t last)
 {

@@ -322,7 +322,8 @@ static int check_protocol(const struct run_options *o)
     return 0;
 }
 
-/* Returns 0 for a program that has none of the formats that are served. */
+/* Returns the latest data format that the program has, or 0 if it has none of the formats that are
+ * served. */
 static uint32_t latest_format_of(const char *program)
 {
     for (uint32_t format = STATE_FORMAT_LATEST; format >= STATE_FORMAT_SERVED; format--)
@@ -331,8 +332,9 @@ static uint32_t latest_format_of(const char *program)
     return 0;
 }
 
-/* raftkv-etcd cannot be told a format, so it begins in the latest one of the former program. Its cluster gets users, because
- * the members then treat each other's requests differently. */
+/* Sets up an upgrade between two raftkv-etcd programs. raftkv-etcd cannot be told a format, so the
+ * cluster begins in the latest format of the former program. The cluster gets users, because the
+ * members then treat each other's requests differently. */
 static int choose_etcd_upgrade(struct run_options *o)
 {
     if (!former_program || data_format || !program_has_option(program_path, "raftkv-etcd") ||
@@ -571,7 +573,8 @@ static int run_run(int, const char *const *)
 {
     struct run_options o, runs[RUN_SERIES_MAX];
     struct err err;
-    /* This command writes, and injects faults, so only the command line can aim it at a cluster. */
+    /* This command writes, and injects faults, so only the command line can select an existing
+     * cluster. */
     if (context_option && context_apply(&endpoints_text, nullptr, &err) != 0)
         return command_usage(&run_command, "%s", err.text);
     int status = moves || switches ? check_hand_overs() : 0;

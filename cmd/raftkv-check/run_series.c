@@ -132,7 +132,7 @@ static int write_reports(const struct series *s, const char *dir)
 
 /* ---- running ---- */
 
-/* Returns EXIT_DONE if the run has reported a verdict, whichever that is. */
+/* Executes the next run of the series. Returns EXIT_DONE if the run has reported any verdict. */
 static int execute_next(struct series *s)
 {
     struct run_options *o = &s->options[s->begun];

@@ -316,7 +316,8 @@ const struct program_command scenario_command = {
     .run = run_scenario,
 };
 
-/* A script that cannot be run does not prevent the others from running. */
+/* Runs the scripts, and returns the exit status. A script that cannot be run does not prevent the
+ * others from running. */
 static int run_scenario(int count, const char *const *paths)
 {
     struct totals totals = {};

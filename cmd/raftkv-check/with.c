@@ -97,8 +97,9 @@ static int parse(struct temporary_options *o)
 
 /* ---- the environment ---- */
 
-/* Any of these variables may name a real cluster, its credentials or its archive, or make a node join it. A list of
- * such names would miss those of later releases and of other clients. */
+/* Removes the variables of RaftKV, etcd and etcdctl from the environment. Any of them may name a
+ * real cluster, its credentials or its archive, or make a node join that cluster. They are matched
+ * by prefix, because a list of names would miss those of later releases and of other clients. */
 static void forget_clusters(void)
 {
     static const char *const prefixes[] = {"RAFTKV_", "ETCD_", "ETCDCTL_"};
@@ -128,7 +129,8 @@ struct signals {
     sigset_t before;
 };
 
-/* A signal that was inherited as ignored, as under nohup(1), stays so. */
+/* Blocks the signals that are passed on to the command, and opens a signalfd for them. Returns
+ * false if that fails. A signal that was inherited as ignored, as under nohup(1), stays ignored. */
 static bool take_signals(struct signals *s)
 {
     static const int passed_on[] = {SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2, SIGALRM};
@@ -154,13 +156,15 @@ static bool await(const struct signals *s, int fd, struct signalfd_siginfo *info
     return false;
 }
 
-/* The terminal has sent such a signal to the whole process group. */
+/* Returns whether the signal was typed at the terminal, which has then sent it to the whole process
+ * group, including the command. */
 static bool is_typed(const struct signalfd_siginfo *info)
 {
     return info->ssi_code == SI_KERNEL && (info->ssi_signo == SIGINT || info->ssi_signo == SIGQUIT);
 }
 
-/* Returns the status as from waitpid. A command does not survive its guard. */
+/* Passes signals on to the command until it ends, and returns its status as from waitpid. If the
+ * guard dies, the command is killed too, so the status is then that of SIGKILL. */
 static int supervise(const struct signals *s, const struct guard *guard, pid_t pid)
 {
     struct signalfd_siginfo info;
@@ -201,7 +205,8 @@ static int run_command_line(const struct signals *s, const struct temporary *clu
     return status;
 }
 
-/* A shell leaves a loop after Ctrl-C only if its child has died of the signal. */
+/* Ends this process with the signal, without a core dump. A shell leaves a loop after Ctrl-C only
+ * if its child has died of the signal. */
 static void die_of(int signal_number)
 {
     sigset_t set;
