@@ -143,8 +143,8 @@ static int status_of(struct ctl *c, int code, struct err *err)
     return code ? ctl_failed(c, code, err, nullptr) : EXIT_DONE;
 }
 
-/* Returns false unless a directory was given for a sharded store. With --keep, a shard that owns all keys is
- * treated like any cluster. */
+/* Backs up all shards and sets `status`, if a directory was given for a sharded store. Otherwise
+ * returns false. With --keep, a shard that owns all keys is treated like any cluster. */
 static bool run_for_shards(struct ctl *c, const struct backup_options *how, const char *consistency,
                            int *status)
 {

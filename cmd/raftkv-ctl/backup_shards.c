@@ -67,7 +67,7 @@ static int fetch_file(struct set *set, const struct shard *s, struct err *err)
     return backup_read_shards(path, set->maps[set->count++], err);
 }
 
-/* Each key must be in exactly one file, and no other file may know of a later owner. */
+/* Fails unless each key is in exactly one file, and no other file knows of a later owner. */
 static int check_cover(const struct set *set, struct err *err)
 {
     const struct shard_map *const *maps = (const struct shard_map *const *)set->maps;
@@ -263,8 +263,8 @@ static bool supersedes_file(const struct set *made, const struct backup_result *
     return false;
 }
 
-/* Whether both are backups of one store, in which each shard has continued its log. A shard that has left may have been
- * replaced by an older copy. */
+/* Returns whether `made` and `old` are backups of one store, in which each shard has continued its
+ * log. A shard that has left may have been replaced by an older copy. */
 static bool supersedes(const struct set *made, const struct set *old)
 {
     for (size_t i = 0; i < old->count; i++)

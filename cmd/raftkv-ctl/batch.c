@@ -87,7 +87,7 @@ static bool take_op(void *argument, struct json_text *t)
     return true;
 }
 
-/* The node checks its form. */
+/* Copies one element of a field "if" to the conditions. Checking its form is left to the node. */
 static bool take_condition(void *argument, struct json_text *t)
 {
     struct reading *r = argument;
@@ -231,7 +231,8 @@ static int compact(struct buf *body, struct buf *writes, struct err *err)
     return 0;
 }
 
-/* POST /batch has no conditions, so the operations become the branch of a transaction. */
+/* Sends a batch that has conditions. POST /batch has no conditions, so the operations become the
+ * branch of a transaction. */
 static int batch_if(struct ctl *c, struct slice conditions, struct slice body, struct slice writes,
                     struct err *err)
 {

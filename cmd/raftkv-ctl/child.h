@@ -34,11 +34,12 @@ struct job {
     sigset_t signals, signals_before;
 };
 
-/* Blocks the signals that interrupt the work before a job, so that this can be undone first. */
+/* Blocks the signals that interrupt the work before a job, so that the work can be undone before
+ * the process ends. */
 void job_block_interrupts(sigset_t *interrupts);
-/* Whether one of that set is pending. */
+/* Returns whether a signal of the sigset_t `interrupts` is pending. */
 bool job_is_interrupted(void *interrupts);
-/* Call it before any thread is created. Times are those of clock_now_us. */
+/* Starts CMD as a job. Call it before any thread is created. Times are those of clock_now_us. */
 int job_start(struct job *j, const char *const *argv, uint64_t kill_us, struct err *err);
 /* These send SIGTERM to all processes, or to those that a signal to CMD's group has not reached. */
 void job_terminate(struct job *j);

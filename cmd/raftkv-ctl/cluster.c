@@ -355,7 +355,8 @@ struct target {
     bool first;
 };
 
-/* Returns the exit status of the last visit that has failed. */
+/* Calls `visit` for each address of each endpoint. Returns the exit status of the last visit that
+ * has failed. */
 static int visit_nodes(struct ctl *c,
                        int (*visit)(struct ctl *, const struct target *, struct table *),
                        struct table *t)

@@ -159,7 +159,7 @@ static void offer_faults(struct ctl *c, struct completion *to)
     }
 }
 
-/* The first matching row is used. */
+/* The function that completes each kind of argument. The first matching row is used. */
 static const struct {
     const char *what;
     const struct ctl_command *of; /* NULL matches any command */

@@ -127,7 +127,8 @@ static int add(const struct ctl *, const char *name, struct err *err)
     return code;
 }
 
-/* The next command would go to the variable's cluster, while the user believes to have left that. */
+/* Fails if a variable would override the context `name`. The next command would otherwise go to the
+ * variable's cluster, while the user believes that the context applies. */
 static int check_not_overridden(const char *name, struct err *err)
 {
     const char *named = getenv("RAFTKV_CONTEXT");
@@ -229,7 +230,7 @@ static int list_one(const struct ctl *c, const char *name, struct table *t, stru
     return code;
 }
 
-/* A damaged file does not hide the others. */
+/* Prints all contexts. A damaged file does not hide the others. */
 static int list(const struct ctl *c, const char *, struct err *err)
 {
     char path[PATH_MAX];

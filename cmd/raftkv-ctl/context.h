@@ -9,8 +9,9 @@ extern const char *endpoints_option; /* --endpoints or its variable; NULL if nei
 /* Offers the names of all contexts. */
 void context_offer(struct ctl *c, struct completion *to);
 
-/* Updates the context of that name if it has the file of authorities `ca`. With `create`, it also creates a missing one, and makes it
- * the current one unless something else names a cluster. The paths must be absolute. */
+/* Updates the context `name` if its file of authorities is `ca`. With `create`, also creates a
+ * missing context, and makes it the current one unless something else names a cluster. The paths
+ * must be absolute. */
 [[nodiscard]] int context_provide(const char *name, const char *endpoints, const char *ca,
                                   const char *token_file, bool create, bool *is_current,
                                   struct err *err);

@@ -60,7 +60,8 @@ extern const struct ctl_command put_command, get_command, delete_command, batch_
 
 #define WHEN_HELP "WHEN is " MOMENT_FORMS ".\n"
 
-/* For a command whose operand is PREFIX. If that is its only operand, it gets the option's value as one. */
+/* The value of --prefix, for a command whose operand is PREFIX. If PREFIX is the command's only
+ * operand, the value is passed to it as that operand. */
 extern const char *ctl_prefix;
 #define PREFIX_OPTION                                                                              \
     {.name = "prefix",                                                                             \

@@ -30,8 +30,9 @@ static const struct opt dump_options[] = {
 /* How often a dump follows a key from a lease that has ended to its next one. */
 constexpr unsigned SUCCESSORS_MAX = 64;
 
-/* Leases are read later than the dump's moment. A put with a TTL replaces its key's lease, so a key whose lease has ended
- * has expired only if it is gone too. Otherwise `item` gets the key's present lease. */
+/* Finds the time at which the item's key expires. Leases are read later than the dump's moment. A
+ * put with a TTL replaces its key's lease, so a key whose lease has ended has expired only if it is
+ * gone too. Otherwise `item` gets the key's present lease. */
 static int find_end(struct ctl *c, struct reply_item *item, struct lease_ends *ends,
                     uint64_t *end_ms, struct err *err)
 {
@@ -61,7 +62,9 @@ static int find_end(struct ctl *c, struct reply_item *item, struct lease_ends *e
     return code;
 }
 
-/* A line is ended only when it is known whether the dump is complete with it. `number` counts from 1. */
+/* Ends line `number` of a dump, counted from 1, with the mark of a first or last line if it needs
+ * one. The caller must therefore leave a line open until it knows whether the line completes the
+ * dump. */
 static void end_line(uint64_t number, bool is_last)
 {
     const bool is_first = number == 1;
@@ -119,7 +122,8 @@ static int print_keys(struct ctl *c, const char *prefix)
     mem_free(cursor);
     number_map_release(&ends.times);
     spool_end();
-    /* A write may succeed after an earlier one has failed, as on a disk that was full for a moment. */
+    /* The last mark needs an output without any error, because a write may succeed after an earlier
+     * one has failed, as on a disk that was full for a moment. */
     if (progress.keys > 0)
         end_line(progress.keys, code == 0 && fflush(stdout) == 0 && !ferror(stdout));
     progress_end(&progress);

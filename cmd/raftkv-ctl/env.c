@@ -13,7 +13,8 @@ enum {
     PAGE_ITEMS = 1000,
 };
 
-/* Whoever may write these could run code as CMD's user, or take its credentials. The manual has the same list. */
+/* Patterns of the unsafe variable names. Whoever may write such a variable could run code as CMD's
+ * user, or take that user's credentials. The manual has the same list. */
 /* clang-format off */
 static const char *const unsafe_names[] = {
     /* the loader and common libraries */

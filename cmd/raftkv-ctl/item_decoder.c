@@ -18,7 +18,8 @@ void item_decoder_release(struct item_decoder *d)
     item_stream_release(&d->stream);
 }
 
-/* A line with the fields of an export may have been decoded already, for example by jq. */
+/* Decodes an item outside an array that has the fields of an export, and corrects `origin` if the
+ * item is not in base64. Such a line may have been decoded already, for example by jq. */
 static int decode_line(struct item_fields *fields, enum item_origin *origin,
                        struct reply_item *item, struct err *err)
 {
@@ -58,7 +59,8 @@ static int decode_item(struct item_decoder *d, struct item_fields *fields, enum 
     return 0;
 }
 
-/* consul kv import reads only arrays. */
+/* Notes whether the item is evidence for or against undecoded base64. Only an item in an array can
+ * be evidence for it, because consul kv import reads only arrays. */
 static void note_look(struct item_decoder *d, const struct reply_item *item,
                       const struct item_details *details)
 {

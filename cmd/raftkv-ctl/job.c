@@ -32,7 +32,8 @@ static bool offer_terminal(const struct job *j)
            tcsetpgrp(j->terminal, j->pid) == 0;
 }
 
-/* Ctrl-Z is undone, because the shell cannot take over while this process goes on renewing. */
+/* Handles a signal that has stopped CMD. Ctrl-Z is undone, because the shell cannot take over while
+ * this process goes on renewing. */
 static void on_stopped(struct job *j, int signal_number)
 {
     if (signal_number == SIGTTIN || signal_number == SIGTTOU) {
@@ -174,7 +175,8 @@ static void reap(struct job *j)
     }
 }
 
-/* It polls, because no signal tells that this process has come to the foreground. */
+/* The wait is cut into short steps, because no signal tells that this process has come to the
+ * foreground. */
 void job_wait(struct job *j, uint64_t until_us)
 {
     struct timespec timeout = guard_step_until(until_us);

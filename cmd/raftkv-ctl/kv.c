@@ -114,7 +114,8 @@ static bool input_is_redirected(void)
     return fstat(STDIN_FILENO, &input) == 0 && !S_ISCHR(input.st_mode);
 }
 
-/* Any other input without data may be that of a producer that has failed. */
+/* Returns whether the input is an empty regular file. Any other input without data may be that of a
+ * producer that has failed. */
 static bool is_empty_file(const char *path)
 {
     struct stat file;
@@ -122,8 +123,8 @@ static bool is_empty_file(const char *path)
            S_ISREG(file.st_mode) && file.st_size == 0;
 }
 
-/* Returns the position of CMD, or 0. It follows the first -- after the operands of put, of which there are `own`. An earlier --
- * only makes those literal. */
+/* Returns the position of CMD, or 0. CMD follows the first -- after the operands of put, of which
+ * there are `own`. An earlier -- only makes those operands literal. */
 static int command_of_put(int own, int argc, const char *const *argv)
 {
     const int plain = child_own_operands(argc, argv);

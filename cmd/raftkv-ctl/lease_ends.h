@@ -13,8 +13,9 @@ struct lease_ends {
     bool unavailable;        /* the cluster serves only stale reads, which cannot show a lease */
 };
 
-/* Each lease is read only once, so that all its keys get the same time. `ends` begins zeroed, and the caller releases its
- * `times`. */
+/* Sets `end_ms` to the time at which the lease ends, or to END_UNKNOWN or END_PASSED. Each lease is
+ * read only once, so that all its keys get the same time. `ends` begins zeroed, and the caller
+ * releases its `times`. */
 [[nodiscard]] int find_lease_end(struct ctl *c, uint64_t lease, struct lease_ends *ends,
                                  uint64_t *end_ms, struct err *err);
 

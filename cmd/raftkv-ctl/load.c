@@ -11,7 +11,8 @@
 #include "lib/base/text_file.h"
 #include "lib/kv/lease/lease.h"
 
-/* Items are held back, so that the target's keys can be read for many of them at once. */
+/* The number of items that are held back, so that the target's keys can be read for many of them at
+ * once. */
 enum { HELD_MAX = 256 };
 
 struct held_item {
@@ -72,7 +73,8 @@ struct load {
     size_t found_used;
 };
 
-/* Only a whole batch shows that an export has only keys, since etcd omits an empty value. */
+/* Fails if the values so far are missing, or seem to be in base64. Only a whole batch shows that an
+ * export has only keys, since etcd omits an empty value. */
 static int check_values(const struct load *l, struct err *err)
 {
     if (item_decoder_check_base64(&l->input, err) != 0)
@@ -104,7 +106,8 @@ static int add_write(struct load *l, const struct held_item *h, struct err *err)
     return code;
 }
 
-/* A stated TTL comes first, then --ttl, and then the time that the key has left. */
+/* Chooses the lifetime of a key. A stated TTL comes first, then --ttl, and then the time that the
+ * key has left. */
 static int choose_terms(const struct reply_item *item, const struct item_details *d,
                         struct load_terms *terms, struct err *err)
 {
@@ -158,7 +161,8 @@ static int place_item(struct load *l, struct held_item *h, struct err *err)
     return finding == FOUND_NO_LEASE ? add_write(l, h, err) : 0;
 }
 
-/* After a failure, the later items are dropped. */
+/* Queues the writes of the held items, and releases the items. After a failure, the later items are
+ * dropped. */
 static int place_held(struct load *l, struct err *err)
 {
     const uint64_t line = l->line;
@@ -172,7 +176,8 @@ static int place_held(struct load *l, struct err *err)
     return code;
 }
 
-/* Returns whether the item was kept, which takes over its buffers. */
+/* Holds the item back for writing, unless its key has expired or has a lease whose end is unknown.
+ * Returns whether the item was kept, in which case `l` owns its buffers. */
 static bool hold_item(struct load *l, const struct reply_item *item, struct load_terms terms)
 {
     if (item->lease > 0 && terms.ttl_ms == 0 && !terms.group) {
@@ -218,7 +223,8 @@ static int take_items(struct load *l, struct slice rest, bool is_last, struct er
     return code == 0 ? 0 : err_prefix(err, "line %" PRIu64, l->input.stream.item_line);
 }
 
-/* The items before an invalid one are placed too, and a failure of theirs comes first. */
+/* Decodes one piece of the input, and queues the writes of its items. The items before an invalid
+ * one are queued too, and their failure is reported in preference. */
 static int take_piece(struct load *l, struct slice piece, bool is_last, struct err *err)
 {
     struct err earlier;
@@ -229,7 +235,8 @@ static int take_piece(struct load *l, struct slice piece, bool is_last, struct e
     return err->code;
 }
 
-/* The failure of a batch must be reported even if no more input arrives. */
+/* Reads the next piece of the input. If the read would block, the batch in flight is awaited first,
+ * because its failure must be reported even if no more input arrives. */
 static int read_piece(struct load *l, struct text_file *file, struct buf *text, struct err *err)
 {
     const bool has_input = poll(&(struct pollfd){.fd = file->fd, .events = POLLIN}, 1, 0) > 0;

@@ -53,7 +53,8 @@ struct load_queue {
 
 /* ---- the batch in flight ---- */
 
-/* A line counts as written only when the put that has replaced it is. */
+/* Records that `count` puts of the batch, from `first` on, have been written. A line whose put was
+ * replaced counts as written only when the replacing put is. */
 static void note_written(struct flight *f, uint32_t first, uint32_t count)
 {
     struct load_outcome *o = f->outcome;
@@ -77,8 +78,9 @@ static int name_lines(struct flight *f, uint32_t first, uint32_t count, int code
     return code;
 }
 
-/* A write that is too large, whose keys have too many indexed fields or span shards, or in which a condition or a lease
- * fails, is refused, and is then sent in two halves. */
+/* Sends `count` puts of the batch, from `first` on. A write that is too large, whose keys have too
+ * many indexed fields or span shards, or in which a condition or a lease fails, is refused, and is
+ * then sent in two halves. */
 static int send_writes(struct flight *f, struct slice writes, uint32_t first, uint32_t count)
 {
     const uint32_t half = count > LIMIT_BATCH_WRITES ? LIMIT_BATCH_WRITES / 2 : count / 2;
@@ -202,7 +204,7 @@ int load_queue_wait(struct load_queue *q, struct err *err)
     return err->code = q->flight.code;
 }
 
-/* Moves the first waiting puts to the flight. */
+/* Moves the first waiting puts to the batch in flight. */
 static void board(struct load_queue *q, struct load_batch batch)
 {
     struct flight *f = &q->flight;

@@ -8,8 +8,8 @@
 #include "cmd/raftkv-ctl/load_writes.h"
 #include "cmd/raftkv-ctl/undo/receipt.h"
 
-/* The thread uses all of this, including the client. The caller may use it only between load_queue_wait and the next
- * load_queue_send. */
+/* The target and the results of a load. The sending thread uses all fields, including the client.
+ * The caller may use them only between load_queue_wait and the next load_queue_send. */
 struct load_outcome {
     struct load_target target;
     struct key_progress progress;
@@ -21,7 +21,7 @@ struct load_outcome {
 struct load_queue;
 
 struct load_queue *load_queue_new(struct load_outcome *outcome);
-/* No batch may be in flight. */
+/* Frees the queue. No batch may be in flight. */
 void load_queue_free(struct load_queue *q);
 
 /* Copies a put that stands in these lines of the input. It replaces a waiting put of the same key, because a batch may name

@@ -15,7 +15,8 @@ static uint64_t time_left_ms(const struct load_terms *terms)
     return terms->expires_ms - MIN(terms->expires_ms, clock_wall_ms());
 }
 
-/* A key that is about to expire gets the shortest TTL that a node accepts. */
+/* Returns the lease or the TTL with which a key is put. A key that is about to expire gets the
+ * shortest TTL that a node accepts. */
 static struct client_life life_of(const struct load_target *t, const struct load_terms *terms)
 {
     const uint64_t lease = terms->group ? number_map_get(&t->leases, terms->group) : 0;
@@ -97,7 +98,8 @@ static int put(struct load_target *t, const struct command_write *w, const struc
     return code;
 }
 
-/* If the group's lease has ended, or belongs to another shard, the key begins a new one that ends at the same time. */
+/* Sends a single put. If the group's lease has ended, or belongs to another shard, the key begins a
+ * new one that ends at the same time. */
 static int send_one(struct load_target *t, struct slice writes, const struct load_terms *terms,
                     struct err *err)
 {
@@ -130,7 +132,7 @@ static void put_conditions(struct json_writer *w, struct slice writes,
         json_end(w);
 }
 
-/* A batch cannot give a key a TTL, but a transaction can. */
+/* Sends the puts as a transaction, which unlike a batch can give a key a TTL. */
 static int send_transaction(struct load_target *t, struct slice writes,
                             const struct load_terms *terms, struct buf *body, struct err *err)
 {
@@ -151,7 +153,8 @@ static int send_transaction(struct load_target *t, struct slice writes,
                 : client_txn_write(t->c->client, write.key, json_contents(body), &t->c->reply, err);
 }
 
-/* A late retry has no results. The next key of each group then begins another lease, which ends at the same time. */
+/* Records each group's lease from the results of a transaction. The reply to a late retry has no
+ * results. The next key of each group then begins another lease, which ends at the same time. */
 static void learn_leases(struct load_target *t, const struct load_terms *terms, uint32_t count)
 {
     struct reply_txn txn;
@@ -163,7 +166,8 @@ static void learn_leases(struct load_target *t, const struct load_terms *terms, 
     reply_txn_release(&txn);
 }
 
-/* Several keys of a group cannot begin its lease in one write, so that lease is granted first. */
+/* Grants a lease to each group that has none yet and has several keys in this write. Several keys
+ * cannot begin one lease in the same write. */
 static int grant_shared(struct load_target *t, struct slice writes, const struct load_terms *terms,
                         struct err *err)
 {

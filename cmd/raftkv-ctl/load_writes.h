@@ -14,7 +14,7 @@ struct load_terms {
     uint64_t version; /* for CONDITION_VERSION */
 };
 
-/* Set `c`, and leave the rest 0. */
+/* The cluster into which keys are loaded. Set `c`, and leave the rest 0. */
 struct load_target {
     struct ctl *c;
     struct number_map leases; /* for each group, the lease that it has here */
@@ -31,7 +31,8 @@ enum load_finding : uint8_t {
     FOUND_COPY,     /* the same value, for at least as long */
     FOUND_OTHER,    /* another key with a lease, which may be a lock that somebody holds */
 };
-/* `now` is what was read, and is zeroed for a missing key. For FOUND_NO_LEASE, this also sets the condition in `terms` under which that stays true. */
+/* Compares the item with the target's key `now`, which is zeroed if the key is missing. For
+ * FOUND_NO_LEASE, also sets the condition in `terms` under which that finding stays true. */
 [[nodiscard]] int load_writes_examine(struct load_target *t, const struct reply_item *item,
                                       const struct reply_item *now, struct load_terms *terms,
                                       enum load_finding *finding, struct err *err);

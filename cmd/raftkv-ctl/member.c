@@ -215,8 +215,9 @@ static int await_goal(struct ctl *c, const struct goal *g, const struct err *why
     return ctl_failed(c, ERR_UNKNOWN, why ? why : &err, g->verb);
 }
 
-/* A script repeats a replacement after an unknown outcome. If it is complete, the cluster no longer has the old member,
- * or finds that the new one would replace itself. */
+/* Reports a refused change, unless it is a replacement that is complete already. A script repeats a
+ * replacement after an unknown outcome. If the first one has completed, the cluster no longer has
+ * the old member, or finds that the new one would replace itself. */
 static int change_refused(struct ctl *c, const struct goal *g, int code, const struct err *err)
 {
     const bool itself = code == ERR_BAD_REQUEST && strcmp(g->comes, g->goes_name) == 0;

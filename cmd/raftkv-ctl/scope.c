@@ -4,7 +4,8 @@
 
 #include "cmd/raftkv-ctl/ctl.h"
 
-/* The first row that matches applies. A command without a row gets the strictest scope. */
+/* The scope of each command. The first row that matches applies. A command without a row gets the
+ * strictest scope. */
 /* clang-format off */
 static const struct ctl_scope scopes[] = {
     {"delete", "", .clusters = SCOPE_STORE},

@@ -17,7 +17,8 @@ struct ctl_scope {
     const char *subcommands; /* likewise; "" stands for no operand, and NULL for any */
     enum topology_scope clusters;
     enum ctl_fencing fencing;
-    /* It calls ctl_ask_all, which checks the endpoints in place of the program. */
+    /* The command calls ctl_ask_all, which checks the endpoints, so the program does not check them
+     * first. */
     bool asks_all;
 };
 

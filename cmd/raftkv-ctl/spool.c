@@ -9,7 +9,8 @@
 
 #include "lib/base/mem.h"
 
-/* The output stays in memory, because values may be secrets that must not reach a disk. */
+/* The limit of the waiting output. The output stays in memory, because values may be secrets that
+ * must not reach a disk. */
 constexpr size_t SPOOL_BYTES_MAX = 256 << 20;
 
 struct chunk {
@@ -19,8 +20,8 @@ struct chunk {
 };
 
 static struct {
-    FILE
-        *out; /* the former `stdout`, which only the writer uses; NULL unless the spool has begun */
+    /* The former `stdout`, which only the writer uses; NULL unless the spool has begun. */
+    FILE *out;
     bool is_direct; /* the output has no reader, and `stdout` has got `buffer` */
     pthread_t writer;
     pthread_mutex_t lock; /* protects the following fields */
@@ -80,7 +81,8 @@ static bool has_reader(void)
                                      (S_ISFIFO(status.st_mode) || S_ISSOCK(status.st_mode)));
 }
 
-/* Without a stream or a thread, the command writes directly. Its result is the same, but a slow reader can make it fail. */
+/* If the stream or the thread cannot be created, the command writes directly. Its result is the
+ * same, but a slow reader can make it fail. */
 void spool_begin(void)
 {
     if (spool.out || spool.is_direct)

@@ -60,14 +60,15 @@ static bool reaches(const struct window *w, uint64_t to)
                                                 : to <= w->last_version + (w->last - w->versioned));
 }
 
-/* Whether the window lacks no change from the point on because of its late beginning. */
+/* Returns whether the window begins early enough to have every change from the point `from` on. */
 static bool begins_by(const struct window *w, uint64_t from)
 {
     return history_point_is_time(from) ? w->from_ms <= history_point_ms(from)
                                        : w->bases.at->version < from;
 }
 
-/* Without --from, the period of a branch begins with its first log, so the daily bases before that are no gaps. */
+/* Sets `omission` if the archive has a gap within the requested period. Without --from, the period
+ * of a branch begins with its first log, so the daily bases before that are no gaps. */
 static void find_gaps(const struct inventory *v, const struct changes_request *request,
                       struct err *omission)
 {

@@ -13,8 +13,8 @@ enum { SKEW_MS = 60000 };
 
 struct line_report {
     const struct line *line;
-    const struct window
-        *gap_after; /* the end of the cluster's line before, if time is missing since */
+    /* The end of the cluster's previous line, if time is missing since then. */
+    const struct window *gap_after;
     uint64_t objects, bytes;
     uint32_t keys[ARCHIVE_KEYS_MAX];
     size_t key_count;

@@ -94,7 +94,8 @@ static int password_fields(const struct ctl *, const char *const *argv, struct b
     return code;
 }
 
-/* An empty bound usually comes from a variable that is not set. */
+/* Refuses a prefix or bound that is empty or too long. An empty bound usually comes from a variable
+ * that is not set. */
 static int check_bound(const char *name, const char *text, struct err *err)
 {
     if (!*text)
@@ -105,7 +106,8 @@ static int check_bound(const char *name, const char *text, struct err *err)
     return 0;
 }
 
-/* No message repeats a name, which may be a secret that was put there by mistake. */
+/* Checks the name of a user or role. The message does not repeat the name, which may be a secret
+ * that was put there by mistake. */
 static int check_name(const char *text, struct err *err)
 {
     const struct slice name = slice_str(text);
@@ -144,7 +146,7 @@ static int right_fields(const struct ctl *, const char *const *argv, struct buf 
 
 /* ---- the subcommands that can be repeated; each returns the exit status ---- */
 
-/* What to do about a token that may exist, but has not reached the user. */
+/* Tells the user what to do about a token that may have been created, but has not been shown. */
 static void note_lost_token(const struct ctl *c)
 {
     ctl_note("%s", c->command == &auth_command.command
@@ -197,7 +199,8 @@ static int create_token(struct ctl *c, const char *user)
     return issue_token(c, "create", user);
 }
 
-/* A repetition prints a token too, because the shell has emptied the file that had the former one. */
+/* Enables authentication, and prints a token of the user admin. A repeated command prints a token
+ * too, because the shell has emptied the file that had the former one. */
 static int enable(struct ctl *c, const char *)
 {
     char token[REPLY_TOKEN_BYTES];
@@ -217,7 +220,8 @@ static int add_role(struct ctl *c, const char *name)
     return code != 0 ? ctl_failed(c, code, &err, "add") : finish_addition(c, created);
 }
 
-/* `rights` has room for the prefixes of all three options. */
+/* Gives `u` the rights of the three prefix options. They are stored in `rights`, which must have
+ * room for all of them. */
 static int take_rights(struct provision_user *u, struct provision_right *rights, struct err *err)
 {
     const struct opt_each *const options[] = {[AUTH_READ] = &read_prefixes,
@@ -270,9 +274,10 @@ static const struct verb {
     const char *name;
     const char *operands; /* as in the usage line */
     int least, most;      /* of the operands */
-    int names;            /* so many operands, from the first on, are names */
-    size_t options;       /* it takes so many options of its command, from the first on */
-    /* It has a function of its own, or makes the change that the next fields describe, or else reads. */
+    int names;            /* the number of leading operands that are names */
+    size_t options;       /* how many of its command's leading options it takes */
+    /* A verb calls `run` if that is set. Otherwise it makes the change that the next fields
+     * describe, or else reads the subject `reads`. */
     int (*run)(struct ctl *c, const char *name);
     const char *method, *path;
     const char *done; /* what is printed */
@@ -358,7 +363,8 @@ static const struct opt *unused_option(const struct verb *v)
     return nullptr;
 }
 
-/* No message repeats an operand, which may be a secret that was put there by mistake. */
+/* Checks the operands and options of a verb. No message repeats an operand, which may be a secret
+ * that was put there by mistake. */
 static int check_operands(const struct verb *v, int argc, const char *const *argv, struct err *err)
 {
     const struct opt *unused = unused_option(v);
@@ -517,7 +523,8 @@ static const struct opt user_options[] = {
     TTL_OPTION("--token"),
 };
 
-/* This command's --password-file hides the global one, which the other subcommands must still get. */
+/* Passes --password-file on to the global option of that name, unless the subcommand takes it. The
+ * option of the command user hides the global one, which the other subcommands must still get. */
 static void prepare_user(const char *const *argv)
 {
     const struct verb *v = verb_of(&user_command.command, argv[0]);

@@ -14,7 +14,7 @@ enum { BODY_BYTES = 16 * AUTH_BOUND_BYTES };
 
 /* ---- requests ---- */
 
-/* A list of fields ends with one that has no value. */
+/* A field of a request's body. A list of fields ends with one that has no value. */
 struct field {
     const char *name, *value;
 };
@@ -37,8 +37,9 @@ static int post(struct ctl *c, struct client_auth_change change, const struct fi
     return code;
 }
 
-/* A conflict also means that a limit is reached or that a member lacks TLS. In those cases the subject is not found, and the
- * error of the conflict stays. */
+/* Reads the user or role whose creation has failed with a conflict. A conflict can also mean that a
+ * limit is reached or that a member lacks TLS. In those cases the subject is not found, and the
+ * error of the conflict is kept. */
 static int read_after_conflict(struct ctl *c, enum reply_auth_kind kind, const char *name,
                                struct reply_auth *found, struct err *err)
 {
@@ -155,8 +156,10 @@ static int find_holder(struct ctl *c, const char *role, bool *held, struct err *
     return code;
 }
 
-/* Judges the role with the user's name. It is granted only once it has all its rights, so one that lacks some is left from an
- * interrupted call if nobody has it. Otherwise completing it would widen the rights of its users. */
+/* Compares the role that has the user's name with the request, and sets `complete` if it has all
+ * requested rights. The role is granted only once it has all its rights, so an incomplete role that
+ * nobody holds is left from an interrupted call. An incomplete role that somebody holds is refused,
+ * because completing it would widen the rights of its users. */
 static int compare_own_role(struct ctl *c, const struct provision_user *u, bool *complete,
                             struct err *err)
 {
@@ -231,7 +234,8 @@ static int refuse_password(const struct provision_user *u, const char *how, stru
                    "the user '%s' exists already %s; 'user password' changes that", u->name, how);
 }
 
-/* Only a login can tell whether a password is the stored one. Its token is never shown, and expires by itself. */
+/* Fails unless the requested password is the stored one. Only a login can tell that. The login's
+ * token is never shown, and expires by itself. */
 static int compare_password(struct ctl *c, const struct provision_user *u, struct err *err)
 {
     const struct field fields[] = {{"user", u->name}, {"password", u->password}, {}};
@@ -239,7 +243,8 @@ static int compare_password(struct ctl *c, const struct provision_user *u, struc
     return code == ERR_UNAUTHENTICATED ? refuse_password(u, "with another password", err) : code;
 }
 
-/* No role is granted to a user who has a password that the request does not know, because that may be somebody else. */
+/* Fails if the existing user contradicts the request. No role is granted to a user who has a
+ * password that the request does not give, because that user may be somebody else. */
 static int compare_user(struct ctl *c, const struct provision_user *u,
                         const struct reply_subject *user, struct err *err)
 {

@@ -21,7 +21,7 @@ struct provision_user {
     bool no_password;     /* an existing user must have none either */
     const char *const *roles;
     size_t role_count;
-    const struct provision_right *rights; /* they go to a role with the user's name */
+    const struct provision_right *rights; /* given to a role with the user's name */
     size_t right_count;
 };
 

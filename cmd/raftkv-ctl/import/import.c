@@ -177,8 +177,9 @@ static bool mark_parse(struct slice value, struct mark *mark)
            opt_parse_uint(begins, &mark->begins) == 0;
 }
 
-/* Users and roles are not copied, so the keys of a protected source must not reach a target that serves anybody. Only a
- * request without credentials and without a certificate shows whether it does. */
+/* Fails if the source has authentication but the target serves anybody, because users and roles are
+ * not copied. Only a request without credentials and without a certificate shows whether the target
+ * is open. */
 static int check_protection(struct import *im)
 {
     if (allow_open_target || !(source_files.cert || client_etcd_authorization(im->source.client)))
@@ -198,7 +199,7 @@ static int check_protection(struct import *im)
         code = client_etcd_call(stranger.client, ETCD_RPC_RANGE, false,
                                 slice_of(message.data, message.len), &im->c->reply, &im->err);
         refused = client_denied(code) || im->c->reply.shut_out;
-        im->c->reply.endpoint = nullptr; /* it ends with this client */
+        im->c->reply.endpoint = nullptr; /* the string is freed with this client */
     }
     release_side(&stranger);
     tls_free(anonymous);
@@ -283,7 +284,8 @@ static int check_target(struct import *im, struct mark *mark)
 
 /* ---- the steps ---- */
 
-/* The target of an earlier import may have served clients, so the source's revision is not enough. */
+/* Advances the target's version beyond the source's revision and `above_version`. The target of an
+ * earlier import may have served clients, so the source's revision is not enough. */
 static int advance(struct import *im, struct mark *mark)
 {
     kv_version revision = (uint64_t)im->revision, above = (revision / MARGIN + 2) * MARGIN - 1;
@@ -305,7 +307,8 @@ static int advance(struct import *im, struct mark *mark)
     return code;
 }
 
-/* Nothing is written unless all checks pass. */
+/* Checks both clusters, and then advances the version of a new target. Nothing is written unless
+ * all checks pass. */
 static int prepare(struct import *im, const char *source, struct mark *mark)
 {
     int code = connect_both(im, source);
@@ -387,7 +390,8 @@ static int check_usage(struct import *im, const char *source)
     return flaw ? err_set(&im->err, ERR_USAGE, "%s", flaw) : 0;
 }
 
-/* The usual advice for a refusal concerns the credentials of the target. */
+/* Reports a failure, and returns the exit status. A refusal by the source gets its own advice,
+ * because the usual advice concerns the credentials of the target. */
 static int failed(const struct import *im, int code)
 {
     struct err told;

@@ -133,7 +133,8 @@ static int drop_key(struct pass *p, struct slice key)
     return import_delete(p->im, key);
 }
 
-/* `there` is the same key on the target, or NULL. */
+/* Brings one key of the target in line with the source. `there` is the same key on the target, or
+ * NULL. */
 static int take_key(struct pass *p, const struct import_cursor *from,
                     const struct etcd_key_value *there)
 {

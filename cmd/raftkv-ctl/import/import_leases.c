@@ -158,7 +158,8 @@ static int told_renewal(void *batch, size_t i, const struct etcd_rpc_reply *repl
     return code ? code : answered(b, err);
 }
 
-/* A lease of an earlier import is kept if it still lives, and has the source's TTL. */
+/* Handles the target's reply to the renewal of a lease of an earlier import. The lease is kept if
+ * it still lives, and has the source's TTL. */
 static int told_earlier(void *batch, size_t i, const struct etcd_rpc_reply *reply, struct err *err)
 {
     struct batch *b = batch;

@@ -93,7 +93,7 @@ static int deliver(struct sender *s, size_t i, const struct etcd_rpc_reply *repl
     return code == ERR_AGAIN ? 0 : code;
 }
 
-/* Request `i` is the first one of its call without a response. */
+/* Handles the end of a call, in which request `i` is the first one without a response. */
 static int take_failure(struct sender *s, size_t i, const struct grpc_answer *answer,
                         struct err *err)
 {

@@ -132,7 +132,9 @@ static bool is_wanted(const struct reply_index *index, const struct index_defini
            slice_compare(d.prefix, wanted->prefix) == 0 && slice_compare(d.path, wanted->path) == 0;
 }
 
-/* A node that lags may not know the index yet, so only a linearizable read shows that it has been dropped. */
+/* Returns ERR_NOT_FOUND if the index has been dropped, and ERR_AGAIN if the node only lags. A node
+ * that lags may not know the index yet, so only a linearizable read shows that it has been
+ * dropped. */
 static int confirm_dropped(struct ctl *c, const char *name, const struct index_definition *wanted,
                            struct err *err)
 {

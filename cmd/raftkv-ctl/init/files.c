@@ -115,7 +115,8 @@ int init_put(struct init *in, const char *folder, const char *name, struct slice
     const bool differs = !has_content(init_path(in, path, "%s/%s", folder, name), text);
     if (differs && (note_unfinished(in, err) != 0 || replace(in, folder, name, text, err) != 0))
         return ERR_IO;
-    /* The settings change alone only when the founders are removed, which their nodes have done too. */
+    /* The file "settings" does not count as a change. It changes alone only when the founders are
+     * removed, which their nodes have done too. */
     if ((differs || in->resumes) && strcmp(folder, ".") != 0 && strcmp(name, "settings") != 0)
         note_change(in, folder);
     return 0;

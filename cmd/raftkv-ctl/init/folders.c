@@ -22,7 +22,8 @@ static const unsigned char alerts[] = {
 
 static constexpr unsigned CERTIFICATE_DAYS = 365;
 
-/* Writes one folder. It keeps the first error, so that a folder is a plain list of files. */
+/* The state of writing one folder. It keeps the first error, so that the code for a folder is a
+ * plain list of files. */
 struct folder {
     struct init *in;
     const char *name;
@@ -57,7 +58,7 @@ static void read_file(struct folder *f, const char *path)
         f->code = init_read(path, &f->text, f->err);
 }
 
-/* Joins that file of the authorities that are trusted. */
+/* Writes `file` as the concatenation of the files of that name of all trusted authorities. */
 static void put_trusted(struct folder *f, const char *file)
 {
     char path[PATH_MAX];
@@ -67,7 +68,8 @@ static void put_trusted(struct folder *f, const char *file)
     put(f, file);
 }
 
-/* `text` may begin with further settings. */
+/* Writes the installer, its settings and ca.crt. Whatever f->text has already becomes the beginning
+ * of the settings. */
 static void put_installer(struct folder *f, const char *role, const char *directory)
 {
     buf_printf(&f->text, "role=%s\nname=%s\ncluster=%s\nid=%016" PRIx64 "\ndirectory='%s'\n", role,
@@ -99,7 +101,8 @@ static int find_data_dir(void *out, const char *name, const char *text, struct e
     return init_path_check("\"data-dir\"", text, err);
 }
 
-/* Copies those of the hosts that are names, because a node serves a request only for an address or a name that it knows. */
+/* Returns the node's further hosts that are names, separated by commas, or NULL if there are none.
+ * A node serves a request only for an address or a name that it knows. */
 static const char *further_names(const struct deployment_node *n, char out[DEPLOYMENT_TEXT_BYTES])
 {
     char hosts[DEPLOYMENT_TEXT_BYTES];
@@ -196,7 +199,9 @@ int init_delete_folder(struct init *in, const char *name, struct err *err)
 
 /* ---- the archiver and Prometheus ---- */
 
-/* A new key would hide the loss of the former one, without which the archive cannot be read. */
+/* Sets `path` to the archive's key, and creates the key unless the archiver's folder has been
+ * written before. A new key would then hide the loss of the former one, without which the archive
+ * cannot be read. */
 static int provide_archive_key(struct init *in, char path[PATH_MAX], struct err *err)
 {
     char key[ARCHIVE_KEY_TEXT_BYTES];
@@ -277,7 +282,8 @@ static int write_prometheus(struct init *in, struct err *err)
 
 /* ---- all folders ---- */
 
-/* The newest authority issues certificates before they are used, so that they can test whether the members trust it. */
+/* Makes one authority issue the nodes' certificates. The newest authority issues them before they
+ * are installed, so that they can be used to test whether the members trust that authority. */
 static int issue(const struct init *in, enum init_authority which, bool renew, struct err *err)
 {
     static char hosts[DEPLOYMENT_NODES_MAX][DEPLOYMENT_TEXT_BYTES];
@@ -300,7 +306,8 @@ static int issue(const struct init *in, enum init_authority which, bool renew, s
     return code ? code : certs_revoke(path, nullptr, &found, err);
 }
 
-/* A second authority in place of a lost one would give the machines certificates that the others refuse. */
+/* Fails if the files of the issuing authority have been lost. A second authority in place of a lost
+ * one would give the machines certificates that the others refuse. */
 static int check_authority_kept(const struct init *in, struct err *err)
 {
     char bundle[PATH_MAX];

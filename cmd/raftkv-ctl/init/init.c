@@ -52,7 +52,8 @@ static const struct opt options[] = {
 
 /* ---- the directory and its plan ---- */
 
-/* An interrupted first command may have left the plan's temporary file. */
+/* Returns whether the directory has only hidden files. An interrupted first command may have left
+ * the plan's temporary file. */
 static bool is_unused(const char *path)
 {
     DIR *dir = opendir(path);
@@ -64,7 +65,8 @@ static bool is_unused(const char *path)
     return unused;
 }
 
-/* The lock lasts until the process ends. */
+/* Locks the directory until the process ends, and sets in->dir. With `may_create`, a missing
+ * directory is created. */
 static int open_directory(struct init *in, bool may_create, struct err *err)
 {
     char path[PATH_MAX];
@@ -314,7 +316,7 @@ static void print_result(const struct init *in, const char *context_note)
               stdout);
     for (size_t at = 0; at < in->changed.len;) {
         const char *name = (const char *)in->changed.data + at;
-        /* The installers of these two need the tokens of --finish. */
+        /* The installers of the archiver and of Prometheus need the tokens of --finish. */
         const bool is_service =
             strcmp(name, INIT_ARCHIVER) == 0 || strcmp(name, INIT_PROMETHEUS) == 0;
         if (json)

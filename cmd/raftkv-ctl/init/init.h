@@ -21,13 +21,14 @@ struct init {
     const char *shown;      /* the directory as the user has named it */
     char dir[PATH_MAX / 2]; /* its absolute path */
     struct deployment plan;
-    struct buf
-        changed; /* the names of the folders that this command has changed, each with a NUL */
+    /* The names of the folders that this command has changed, each with a NUL. */
+    struct buf changed;
     uint64_t first_step; /* the plan's `authority_step` before the work began */
-    bool resumes;        /* an interrupted command began it, and may have changed any folder */
+    bool resumes;        /* an interrupted command may have changed any folder */
 };
 
-/* An authority is replaced in three steps: all trust the new one too, it issues the certificates, and the old one is dropped. */
+/* The number of steps in which an authority is replaced: all machines trust the new authority too,
+ * the new authority issues the certificates, and the old one is dropped. */
 static constexpr uint64_t INIT_AUTHORITY_STEPS = 3;
 enum init_authority : uint8_t { INIT_OLDEST, INIT_ISSUING, INIT_NEWEST };
 
@@ -38,8 +39,9 @@ static inline uint64_t init_generation(const struct init *in, enum init_authorit
 
 /* ---- init.c ---- */
 
-/* If `ca` is the file ca.crt of a directory of init, sets `trust` to what a member reports once it has installed its folder.
- * Otherwise, or if the plan gives the nodes files of the operator's, it leaves that as it is. `ca` may be nullptr. */
+/* If `ca` is the file ca.crt of a directory of init, sets `trust` to what a member reports once it
+ * has installed its folder. Otherwise, or if the plan gives the nodes the operator's own files,
+ * `trust` is left unchanged. `ca` may be nullptr. */
 [[nodiscard]] int init_expected_trust(const char *ca, uint64_t *trust, struct err *err);
 
 /* ---- plan.c: the names, addresses and variables of the plan ---- */

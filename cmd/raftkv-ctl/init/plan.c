@@ -86,7 +86,8 @@ const char *init_variable(const struct deployment *plan, const char *name)
     return nullptr;
 }
 
-/* Without a dot, a name cannot be that of a file in the directory. */
+/* Checks a node's name, which also names its folder. Dots are refused, so that the name cannot be
+ * that of a file in the directory. */
 static int check_name(const char *name, struct err *err)
 {
     static const char *const reserved[] = {INIT_ARCHIVER, INIT_PROMETHEUS, INIT_AUTHORITY,

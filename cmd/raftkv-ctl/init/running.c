@@ -9,7 +9,7 @@
 #include "lib/client/credentials.h"
 #include "lib/net/tls/tls.h"
 
-/* A node notices files that have just been installed within this time. */
+/* The time within which a node notices files that have just been installed. */
 static constexpr uint64_t RELOAD_US = 3000000;
 
 struct connection {
@@ -24,7 +24,8 @@ static void disconnect(struct connection *to)
     *to = (struct connection){};
 }
 
-/* `holder` is the node whose certificate from `issuer` is presented, or nullptr if `token` is. */
+/* How to connect to the cluster. `holder` is the node whose certificate from `issuer` is presented,
+ * or nullptr if `token` is presented instead. */
 struct access {
     const char *endpoints; /* nullptr: all nodes */
     const char *ca;        /* nullptr: all authorities that are trusted */
@@ -76,7 +77,8 @@ static const struct api_member *find_member(const struct api_status *s, const ch
     return nullptr;
 }
 
-/* A node of the plan may not be a member, and its certificate then has no rights. `holder` receives the first that has. */
+/* Reads the cluster's status with the first node certificate that has rights, and sets `holder` to
+ * that node. A node of the plan may not be a member, and its certificate then has no rights. */
 static int read_members(const struct init *in, struct connection *to, const char **holder,
                         struct api_status *s, struct err *err)
 {
@@ -169,7 +171,8 @@ int init_secure(struct init *in, uint64_t wait_ms, struct err *err)
 
 /* ---- --revoke and --new-authority ---- */
 
-/* A stolen key must be revocable during an outage too. */
+/* If the cluster cannot be asked, --yes skips the check, because a stolen key must be revocable
+ * during an outage too. */
 int init_check_removed(struct init *in, const char *name, struct err *err)
 {
     struct connection to = {};

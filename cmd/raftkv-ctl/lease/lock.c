@@ -105,7 +105,8 @@ static void *keep_watching(void *locker)
 
 /* ---- taking and releasing ---- */
 
-/* The client polls this between its attempts, which is when a refusal can be seen. */
+/* The client's stop function during the wait for the lock. It also reports an overloaded node,
+ * because the client calls it between its attempts, which is when a refusal can be seen. */
 static bool tend_wait(void *locker)
 {
     struct locker *h = locker;

@@ -56,7 +56,8 @@ static void withdraw(struct registrar *r)
         ctl_note("put %s: the key may remain until its TTL ends: %s", r->shown, err.text);
 }
 
-/* An outage does not keep CMD from starting, because it would then be an outage of the service too. */
+/* Makes the first round of the registration, and returns an exit status. An outage of the cluster
+ * does not keep CMD from starting, because it would then be an outage of the service too. */
 static int begin(struct registrar *r)
 {
     struct ctl *c = r->c;

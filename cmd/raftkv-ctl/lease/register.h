@@ -4,7 +4,7 @@
 
 #include "cmd/raftkv-ctl/ctl.h"
 
-/* Returns the exit status. */
+/* Runs `command`, and keeps the key while it runs. Returns the exit status. */
 int register_run(struct ctl *c, const char *key, struct slice value, uint64_t ttl_ms,
                  const char *const *command);
 

@@ -112,7 +112,8 @@ static int by_line(const void *left, const void *right)
     return slice_compare(key_of(&a->item), key_of(&b->item));
 }
 
-/* A lease that both clusters had ends at the primary by itself, unless its holder renews it there. */
+/* Returns whether the key needs a replay. A lost expiry needs none if both clusters had the lease,
+ * which ends at the primary by itself unless its holder renews it there. */
 static bool needs_write(const struct replay_key *k)
 {
     return k->item.has_value || (k->common_version != 0 && !(k->expired && k->had_lease));

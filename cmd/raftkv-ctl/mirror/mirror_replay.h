@@ -10,7 +10,7 @@
 
 #include "cmd/raftkv-ctl/ctl.h"
 
-/* It is empty if all fields are zero. */
+/* The lost writes that have been collected. A zeroed struct is empty. */
 struct mirror_replay {
     struct replay_key **slots; /* a hash table with linear probing, which is at most half full */
     size_t slot_count, key_count;
@@ -19,7 +19,7 @@ struct mirror_replay {
     uint64_t version; /* that of the last event */
 };
 
-/* The events must come in the order of their versions. */
+/* Adds a lost event. The events must come in the order of their versions. */
 [[nodiscard]] int mirror_replay_add(struct mirror_replay *r, const struct reply_event *e,
                                     struct err *err);
 /* Prints the lines, and returns the number of keys that it has left out because they have leases. */

@@ -99,7 +99,8 @@ static int choose_source(struct start *s, struct sites *sites, struct err *err)
                         "a primary", &s->source, err);
 }
 
-/* A target that follows cannot be used for anything else, so the source is checked beforehand. */
+/* Fails if the source is a shard or has another partner. This is checked beforehand, because a
+ * target that has begun to follow cannot be used for anything else. */
 static int check_source(const struct start *s, struct err *err)
 {
     const struct mirror_side *side = &s->source->mirror.side;
@@ -267,7 +268,8 @@ static int await_copy(struct start *s, struct err *err)
 
 /* ---- the command ---- */
 
-/* A member of raftkv-etcd reports this only while authentication is enabled. */
+/* Returns whether the first member that answers shows etcd's status without a login. A member of
+ * raftkv-etcd reports this only while authentication is enabled. */
 static bool has_open_status(struct ctl *c, struct client *cluster)
 {
     struct err ignored;

@@ -61,7 +61,8 @@ static void address_to(const struct shard *s, struct shard_map *map)
         map->clusters[map->cluster_count++] = *own;
 }
 
-/* A shard that refuses hints with a conflict has them already. */
+/* Sends the map to a shard. A conflict is no failure for TELL and CONFIRM, because a shard that
+ * refuses hints with a conflict has them already. */
 static int send_map(struct survey *v, struct shard *s, const struct shard_map *map,
                     enum purpose purpose, struct err *err)
 {
@@ -99,7 +100,9 @@ int adopt_confirm(struct survey *v, const struct shard *witness, struct err *err
     return code;
 }
 
-/* Every survey finds an owner. Among those, the partner of a lost shard may yet get the range of their move. */
+/* Ranks a shard as a witness; higher is better. Owners come first, because every survey finds an
+ * owner. Among those, the partner of a lost shard comes first, because it may yet get the range of
+ * their move. */
 static int rank_as_witness(const struct survey *v, const struct shard *s)
 {
     return 2 * shard_is_owner(s->map, s->id) +

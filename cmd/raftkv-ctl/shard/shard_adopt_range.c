@@ -67,7 +67,8 @@ static bool is_taken(const struct shard *heir, struct slice start)
            (!shard_options.end || slice_compare(taken.high, slice_str(shard_options.end)) == 0);
 }
 
-/* The map gives the range to the heir. Its other rows mean nothing. */
+/* Gives the range to the heir, by sending it a map that is built in `map`. The map's other rows
+ * mean nothing. */
 static int take_over(struct survey *v, struct key_range range, struct shard_map *map,
                      struct err *err)
 {

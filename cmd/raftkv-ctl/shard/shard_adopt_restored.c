@@ -223,8 +223,9 @@ static int check_copies(const struct survey *v, struct err *err)
 
 /* ---- the map ---- */
 
-/* The new owner's history begins at its restore, so the row names no former owner. A row that has been
- * announced keeps its epoch, because the interrupted run's request may still arrive. */
+/* Decides the row of the new map for one piece of the key space. The new owner's history begins at
+ * its restore, so the row names no former owner. A row that has been announced keeps its epoch,
+ * because the interrupted run's request may still arrive. */
 static int decide_row(const struct survey *v, const struct adopt_piece *p, kv_version *epoch,
                       struct shard_row *row, struct err *err)
 {

@@ -70,7 +70,8 @@ static void replace_later_owners(struct survey *v, const struct shard *restored)
     }
 }
 
-/* A restored cluster that has a place leaves other lost shards alone, because their own backups may follow. */
+/* Chooses the restored cluster that succeeds each lost shard. A restored cluster that has a place
+ * leaves other lost shards alone, because their own backups may follow. */
 static void choose_successors(struct survey *v)
 {
     for (size_t i = 0; i < v->count; i++) {

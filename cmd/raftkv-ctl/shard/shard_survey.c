@@ -35,7 +35,9 @@ int shard_change(struct ctl *c, struct shard *s, enum client_change how, const c
     return code ? code : shard_take_report(s, &c->reply, err);
 }
 
-/* A follower of 0.5.0 passes on its leader's refusal without the cause, and its own map may lag. */
+/* Returns whether the map is no longer at `revision`, or cannot be read. The read is linearizable,
+ * because a follower of 0.5.0 passes on its leader's refusal without the cause, and its own map may
+ * lag. */
 static bool has_changed(struct shard *s, uint64_t revision)
 {
     struct err ignored;

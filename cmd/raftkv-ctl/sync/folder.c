@@ -139,7 +139,8 @@ static int read_directory(struct walk *w, int fd, unsigned depth, struct err *er
     return code;
 }
 
-/* A part of an unfinished dump is unfinished too. */
+/* Fails if a folder above `path` is an unfinished dump, because every part of such a dump is
+ * unfinished too. */
 static int check_ancestors(const char *path, struct err *err)
 {
     char above[PATH_MAX + sizeof(FOLDER_UNFINISHED)];

@@ -27,7 +27,7 @@ constexpr uint64_t SURPLUS_NAMED_MAX = 20;
 struct folder_dump {
     const char *path;
     int root;
-    struct key_set keys; /* those are marked whose files must be written */
+    struct key_set keys; /* a key is marked if its file must be written */
     uint64_t created, replaced, left_out, surplus;
     uint64_t unlisted; /* the keys whose names the folder did not list at the start */
     struct buf bytes;
@@ -126,7 +126,8 @@ static int compare_file(struct folder_dump *d, const struct place *p, struct key
     return 0;
 }
 
-/* A file keeps its mode, which may protect a secret. */
+/* Creates or replaces the file of a key. A replaced file keeps its mode, which may protect a
+ * secret. */
 static int write_file(struct folder_dump *, const struct place *p, struct key_entry *e,
                       struct err *err)
 {
@@ -206,7 +207,8 @@ static int confirm_replacing(const struct folder_dump *d, struct err *err)
     return d->replaced > 0 ? confirm_quietly(err, text, true) : 0;
 }
 
-/* A file system may take two names for one, as by ignoring case, and another program may have removed a file meanwhile. */
+/* Fails unless the folder has a file for every key. A file system may take two names for one, as by
+ * ignoring case, and another program may have removed a file meanwhile. */
 static int check_complete(const struct folder_dump *d, struct err *err)
 {
     char shown[SHOWN_KEY_BYTES];

@@ -15,7 +15,7 @@ struct key_entry {
     uint8_t bytes[];
 };
 
-/* Set `prefix`, and leave the rest 0. */
+/* A set of keys below one prefix. Set `prefix`, and leave the rest 0. */
 struct key_set {
     struct slice prefix;
     struct row **rows; /* each begins a struct key_entry */

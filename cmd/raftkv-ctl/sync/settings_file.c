@@ -151,7 +151,8 @@ static struct slice take_env_name(struct settings *s)
     return name;
 }
 
-/* Some readers of such files expand variables, and others do not. */
+/* Appends the next byte or escape to the value. A reference to a variable is refused, because some
+ * readers of .env files expand variables and others do not. */
 static int take_env_byte(struct settings *s, uint8_t quote)
 {
     static const char escapes[] = "nrt\"\\$`", meanings[] = "\n\r\t\"\\$`";
@@ -182,7 +183,8 @@ static int take_env_quoted(struct settings *s)
     return s->at == s->end || is_next(s, "#\n") ? 0 : refuse(s, "text follows the closing quote");
 }
 
-/* The value ends before a comment, which needs a blank before it, and has no blanks at its end. */
+/* Reads a value without quotes. The value ends before a comment, which needs a blank before it, and
+ * has no blanks at its end. */
 static int take_env_plain(struct settings *s)
 {
     while (s->at < s->end && *s->at != '\n' && !(*s->at == '#' && isblank(s->at[-1])))
@@ -223,7 +225,8 @@ static int read_env(struct settings *s)
 
 /* ---- all formats ---- */
 
-/* JSON and YAML take a lone CR for a blank or a line end. In an .env file, it would hide the next setting in a value. */
+/* Refuses text that is not UTF-8, and a lone CR in an .env file, where it would hide the next
+ * setting in a value. JSON and YAML take a lone CR for a blank or a line end. */
 static int check_text(struct settings s, enum settings_format format)
 {
     while (s.at < s.end) {

@@ -104,7 +104,8 @@ static int read_dump(struct source *s, int format, struct slice text, struct err
 
 /* ---- files ---- */
 
-/* A dump begins with an item, or with a page or an export that has none. */
+/* Returns whether the text begins as a dump does: with an item, or with a page or an export that
+ * has none. */
 static bool begins_like_dump(struct slice text)
 {
     struct item_stream stream;
@@ -127,7 +128,7 @@ static bool begins_like_dump(struct slice text)
     return is_dump;
 }
 
-/* `text` ends with a NUL. */
+/* Chooses the format from the file's name and its beginning. `text` must end with a NUL. */
 static int detect_format(const char *path, struct slice text, int *format, struct err *err)
 {
     static const struct {

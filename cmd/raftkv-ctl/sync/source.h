@@ -7,17 +7,20 @@
 
 extern const char *const source_formats[]; /* the words of --format; ends with NULL */
 
-/* Set the first three fields and the prefixes of the sets, and leave the rest 0. */
+/* The source of a sync. Set the first three fields and the prefixes of the sets, and leave the rest
+ * 0. */
 struct source {
-    const char *path;        /* NULL: the keys come from the cluster */
-    const char *from_prefix; /* which keys of the cluster or a dump have; may be NULL with a path */
-    int format;              /* a place in source_formats, or -1 */
-    struct key_set keys;     /* those that had a lease or a TTL have one that no cluster grants */
-    struct key_set skipped;  /* the links and special files of a folder */
+    const char *path; /* NULL: the keys come from the cluster */
+    /* The prefix of the keys in the cluster or the dump; may be NULL if `path` is set. */
+    const char *from_prefix;
+    int format; /* a place in source_formats, or -1 */
+    /* The keys. One that had a lease or a TTL has a lease id that no cluster grants. */
+    struct key_set keys;
+    struct key_set skipped; /* the links and special files of a folder */
     bool is_folder;
 };
 
-/* Fails unless the source is complete and has a key. Release it in any case. */
+/* Reads the source, and fails unless it is complete and has a key. Release it in any case. */
 [[nodiscard]] int source_read(struct ctl *c, struct source *s, struct err *err);
 void source_release(struct source *s);
 

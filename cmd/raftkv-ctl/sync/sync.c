@@ -46,7 +46,7 @@ static const char *flaw_of_key(struct slice key)
     return parent && parent->is_marked ? FOLDER_PARENT_IS_KEY : nullptr;
 }
 
-/* Marks the keys of the source that the cluster has. */
+/* Plans the action for one key, and marks a key of the source if the cluster has it. */
 static int visit(void *planning, const struct row *wanted, const struct row *now, struct err *err)
 {
     const char *flaw = !wanted && now && source.is_folder ? flaw_of_key(now->key) : nullptr;
@@ -57,7 +57,8 @@ static int visit(void *planning, const struct row *wanted, const struct row *now
     return planning_restore(planning, wanted, now, err);
 }
 
-/* A mistyped prefix has either no keys, or only foreign ones. */
+/* Warns if the prefix seems to be mistyped: it has either no keys, or only keys that the source
+ * lacks. */
 static void note_odd_prefix(const struct planning *p, uint64_t key_count)
 {
     char shown[SHOWN_KEY_BYTES];

@@ -9,7 +9,7 @@
 enum { EARLIER_ENTRIES = 64 }; /* a search begins this far before the likeliest entry */
 
 struct authors {
-    struct client *client; /* that of the command is busy with the history */
+    struct client *client; /* separate, because the command's is busy with the history */
     struct client_reply reply;
     struct reply_auth users;
     struct err failure;
@@ -146,7 +146,8 @@ static size_t first_from(const struct authors *a, uint64_t ms)
     return low;
 }
 
-/* The entries of one millisecond may continue on the next pages. */
+/* Examines all log entries with the item's time. The entries of one millisecond may continue on the
+ * next pages. */
 static int search_log(struct authors *a, const struct reply_item *item, struct search *s,
                       struct err *err)
 {

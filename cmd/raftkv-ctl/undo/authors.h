@@ -13,11 +13,14 @@
 
 struct authors;
 
-/* Fails for a caller who is no administrator. `*out` is NULL if authentication is off. */
+/* Prepares the search. Fails for a caller who is no administrator. `*out` is NULL if authentication
+ * is off. */
 int authors_open(struct ctl *c, struct authors **out, struct err *err);
-/* Returns the name, which lasts until authors_close, or NULL if it is not known. `a` may be NULL. */
+/* Returns the name of the event's author, which is valid until authors_close, or NULL if it is not
+ * known. `a` may be NULL. */
 const char *authors_find(struct authors *a, const struct reply_event *e);
-/* Returns the first failure of authors_find, after which it has found no more names. */
+/* Frees `a`, and returns the first failure of authors_find, which finds no more names after a
+ * failure. */
 int authors_close(struct authors *a, struct err *err);
 
 #endif

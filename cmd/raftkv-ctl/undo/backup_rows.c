@@ -92,7 +92,8 @@ int backup_rows_open(struct ctl *c, const char *path, const struct selection *ke
     return code == ERR_NOT_FOUND ? (err->code = ERR_USAGE) : code;
 }
 
-/* If the cluster has compacted the entry, its term history may still show the relation. */
+/* Finds how the cluster's log relates to the position `end`. If the cluster has compacted the
+ * entry, its term history may still show the relation. */
 static int relate_log(const struct client_options *how, struct log_position end,
                       enum log_relation *relation, struct err *err)
 {
@@ -116,8 +117,9 @@ static int relate_log(const struct client_options *how, struct log_position end,
     return *relation == LOG_UNPROVED ? code : 0;
 }
 
-/* Asks the cluster at the endpoints, or else the shard that their map names. The map is read after any failure, because an endpoint
- * that is down hides the refusal of the others. */
+/* Like relate_log. Asks the cluster at the endpoints, or else the shard that their map names. The
+ * map is read after any failure, because an endpoint that is down hides the refusal of the
+ * others. */
 static int relate_shard_log(struct ctl *c, struct digest cluster, struct log_position end,
                             enum log_relation *relation, struct err *err)
 {
@@ -142,8 +144,9 @@ static int relate_shard_log(struct ctl *c, struct digest cluster, struct log_pos
     return code;
 }
 
-/* The logs are compared at the end of the archive, because the members keep their log from there. If they are proved equal, a later
- * branch is that of another cluster with this id. */
+/* Sets b->forked or b->uncompared by comparing the archive's log with the cluster's. The logs are
+ * compared at the end of the archive, because the members keep their log from there. If they are
+ * proved equal, a later branch is that of another cluster with this id. */
 static void compare_logs(struct backup_rows *b, const struct extraction *x,
                          const struct extracted *s)
 {
@@ -300,7 +303,8 @@ int backup_rows_read(struct backup_rows *b, struct buf *page, bool *more, struct
 
 /* ---- whose it is ---- */
 
-/* A store keeps the id of its first cluster, which may have been backed up before it became a shard. */
+/* Sets `same` if the backup is of the sharded store at the endpoints. A store keeps the id of its
+ * first cluster, which may have been backed up before it became a shard. */
 static int compare_stores(const struct backup_rows *b, bool *same, struct err *err)
 {
     struct survey *v = survey_new(b->c);

@@ -14,7 +14,8 @@ void backup_rows_close(struct backup_rows *b); /* `b` may be NULL */
 
 /* Replaces `page` by the next rows, as row_append writes them. It may be empty although more follow. */
 int backup_rows_read(struct backup_rows *b, struct buf *page, bool *more, struct err *err);
-/* The backup of one shard knows only the keys that it owns. */
+/* Returns whether the backup covers the key. The backup of one shard knows only the keys that it
+ * owns. */
 bool backup_rows_covers(const struct backup_rows *b, struct slice key);
 /* After the last page, returns whether a part of the selection belonged to shards that the backup lacks. */
 bool backup_rows_lacks_shards(const struct backup_rows *b);

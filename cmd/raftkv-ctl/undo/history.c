@@ -214,7 +214,8 @@ static bool take_write(void *history, const struct reply_events *version)
 
 /* ---- both ---- */
 
-/* A watch also gets the changes from before the last move of its keys, which a read cannot go back to. */
+/* Prints a note if revert and undo cannot go back as far as the listed history. A watch also gets
+ * the changes from before the last move of its keys, which a read cannot go back to. */
 static void note_move(struct history *h, const struct selection *keys)
 {
     struct err err;
@@ -226,7 +227,7 @@ static void note_move(struct history *h, const struct selection *keys)
     }
 }
 
-/* The keys must belong to one shard. */
+/* Prints the history of the selected keys, which must belong to one shard. */
 static int print_shard(struct history *h, struct changes *changes, struct err *err)
 {
     int code = selection_probe(h->c, &changes->keys, CLIENT_NOW, &changes->last, nullptr, err);
@@ -271,7 +272,8 @@ static int print_key(struct history *h, struct selection key, struct err *err)
     return code;
 }
 
-/* A further column would break the scripts that read the lines, so they must ask for it. */
+/* Prepares the column of the writers, for a terminal or with --writers. A further column would
+ * break the scripts that read the lines, so they must ask for it. */
 static int open_authors(struct history *h, struct err *err)
 {
     if (!history_writers && !isatty(STDOUT_FILENO))

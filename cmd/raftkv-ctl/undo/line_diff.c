@@ -135,7 +135,8 @@ static bool ends_line(const struct side *s)
     return s->count > 0 && s->text[s->starts[s->count] - 1] == '\n';
 }
 
-/* A missing newline is mentioned only if the other side has one, because most values have none. */
+/* Prints one line after its sign. A missing newline is mentioned only if the other side has one,
+ * because most values have none. */
 static void print_line(char sign, const struct side *s, int i, const struct side *other)
 {
     struct slice line = line_at(s, i);

@@ -6,7 +6,8 @@
 
 /* Returns whether both values are text, and at least one has several lines. */
 bool line_diff_suits(const struct slice *from, const struct slice *to);
-/* Each line of the output is indented by two spaces. Of values that are not text, only the sizes are printed. */
+/* Prints the difference, with each line indented by two spaces. Of values that are not text, only
+ * the sizes are printed. */
 void line_diff_print(const struct slice *from, const struct slice *to);
 
 #endif

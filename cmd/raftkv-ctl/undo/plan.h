@@ -34,12 +34,13 @@ struct plan_progress {
     uint64_t put, deleted, changed, refused; /* the steps that are done, by their result */
     uint64_t leased;                         /* the keys that have no step because of a lease */
     uint64_t writes, version; /* the number of writes so far, and the version of the last */
-    uint64_t spared,
-        denied; /* the keys that have no step because of a later write, or of the rights */
+    /* The numbers of keys that have no step because of a later write, and for lack of rights. */
+    uint64_t spared, denied;
     uint64_t flags;
 };
 
-/* The backup had only some of the shards of the selected keys. The lowest bit is ignored, because 0.5.0 may have set it. */
+/* The flag of a plan whose backup had only some of the shards of the selected keys. The lowest bit
+ * of the flags is ignored, because 0.5.0 may have set it. */
 constexpr uint64_t PLAN_LACKS_SHARDS = 2;
 
 static inline uint64_t plan_steps_done(const struct plan_progress *at)

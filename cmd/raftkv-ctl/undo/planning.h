@@ -19,7 +19,7 @@ enum action {
     ACTIONS
 };
 
-/* Set the first fields, and leave the others 0. */
+/* The state of making a plan. Set the first fields, and leave the others 0. */
 struct planning {
     struct ctl *c;
     struct plan *plan; /* NULL in a dry run */

@@ -87,7 +87,8 @@ void receipt_print(struct ctl *c, const struct receipt *r)
     fputs(r->has_leases ? " --with-leases\n" : "\n", stderr);
 }
 
-/* A version does not depend on this machine's clock, but belongs to one shard. */
+/* The command names a version if possible, because that does not depend on this machine's clock. A
+ * version belongs to one shard, so the command otherwise names a time. */
 void receipt_print_return(struct ctl *c, struct slice prefix, bool is_large)
 {
     char text[HISTORY_POINT_TEXT_BYTES];

@@ -14,7 +14,8 @@
 struct reversal_options reversal_options;
 static const struct reversal_options *const o = &reversal_options;
 
-/* The writes of a sync do not affect its source, so it keeps no plan, and is simply repeated. Its dry run is a check. */
+/* Returns whether the command is sync. The writes of a sync do not affect its source, so a sync
+ * keeps no plan, and is simply repeated. Its dry run is a check. */
 static bool is_sync(const struct ctl *c)
 {
     return c->command == &sync_command.command;
@@ -115,7 +116,8 @@ static int prepare(struct ctl *c, const struct reversal *r, struct plan *plan, u
     code = code ? code : plan_finish(plan, client_cluster(c->client), err);
     *unchanged = p.unchanged;
     describe(&p, text);
-    /* A script may have a wrong backup, or a wrong source or prefix for a sync. */
+    /* Even a script must confirm in these cases, because it may have a wrong backup, or a wrong
+     * source or prefix for a sync. */
     const bool asks_scripts =
         is_sync(c) ? p.counts[ACTION_DELETE] > 0 : p.origin != BACKUP_OF_THIS_STORE;
     if (code == 0 && plan->at.steps > 0)
@@ -132,7 +134,8 @@ static int prepare(struct ctl *c, const struct reversal *r, struct plan *plan, u
     return plan_keep(plan, err);
 }
 
-/* The client learns its cluster from a scan, as it did for the plan. */
+/* Opens the plan of --resume, and checks that the endpoints lead to its cluster. The client learns
+ * its cluster from a scan, as it did for the plan. */
 static int reopen(struct ctl *c, struct plan *plan, struct err *err)
 {
     struct row step;
@@ -207,7 +210,8 @@ static int report(const struct ctl *c, const struct plan_progress *at, uint64_t 
     return changed + at->leased > 0 || lacks_shards ? EXIT_INCOMPLETE : EXIT_DONE;
 }
 
-/* `code` is the result of making or opening the plan. */
+/* Carries out the plan, reports the result, and returns the exit status. `code` is the result of
+ * making or opening the plan. */
 static int finish(struct ctl *c, struct plan *plan, uint64_t unchanged, int code, struct err *err)
 {
     const bool began = code == 0;

@@ -33,7 +33,7 @@ static inline bool selection_lacks_moment(int code)
  * probably meant, and otherwise ERR_NOT_FOUND, or the error of an outage. */
 int selection_is_empty(struct ctl *c, const struct selection *keys, uint64_t at, struct err *err);
 
-/* Set the first fields, and leave the others 0. */
+/* A reader of the selected rows. Set the first fields, and leave the others 0. */
 struct rows {
     struct ctl *c;
     struct selection keys;

@@ -36,8 +36,8 @@ struct undoing {
     uint64_t count, writes, time_ms, version;
     struct slice listed[LISTED_MAX];
     struct buf lowest, highest;
-    struct number_map
-        deleted;        /* the hashes of the keys in that range that later writes have deleted */
+    /* The hashes of the keys in that range that later writes have deleted. */
+    struct number_map deleted;
     struct slice start; /* of the part that is being examined */
     struct buf border;  /* a random one of those keys, at which the part can be divided */
     uint64_t border_hash;

@@ -64,7 +64,8 @@ static int resolve_version(struct ctl *c, const struct selection *keys, enum whe
     return 0;
 }
 
-/* A node refuses the times at which its leader's clock was wrong, so it can vouch for a timestamp. */
+/* Returns ERR_COMPACTED unless the node places the change at its timestamp. A node refuses the
+ * times at which its leader's clock was wrong, so it can vouch for a timestamp. */
 static int check_timestamp(struct ctl *c, const struct selection *keys, const struct row *change,
                            struct err *err)
 {
@@ -77,8 +78,9 @@ static int check_timestamp(struct ctl *c, const struct selection *keys, const st
                                                                                : ERR_COMPACTED;
 }
 
-/* A node refuses a time before its first write, although the history may show that there were no keys then. If it
- * does not, the refusal in `err` stands. A probe that fails for another reason is reported instead. */
+/* Returns 0 if the history shows that there were no keys at `time`, which a node refuses because it
+ * precedes its first write. Otherwise the refusal in `err` stands, unless a probe fails for another
+ * reason, which is then reported instead. */
 static int check_before_all_changes(struct ctl *c, const struct selection *keys, uint64_t time,
                                     struct err *err)
 {

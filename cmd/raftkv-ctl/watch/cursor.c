@@ -125,7 +125,9 @@ static bool covers(const struct client_watch_options *saved,
            slice_compare(prefix, slice_of(wanted.data, prefix.len)) == 0;
 }
 
-/* A position says nothing about the events of keys that its watch did not cover. */
+/* Gives each range of the cursor its recorded origin. Fails if the cursor comes from a watch that
+ * did not cover the keys of this one, because a position says nothing about the events of other
+ * keys. */
 static int assign_origins(struct cursor_file *f, struct cursor *c,
                           const struct client_watch_options *saved, struct err *err)
 {

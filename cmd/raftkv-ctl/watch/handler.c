@@ -128,7 +128,8 @@ static int value_file(const struct buf *value)
     return fd;
 }
 
-/* If a signal has ended CMD, the guard stops what that has left behind. Only a watch that goes on waits for this. */
+/* Waits for CMD, and returns its exit status. If a signal has ended CMD, the guard stops the
+ * processes that CMD has left behind. Only a watch that goes on waits for the guard to finish. */
 static int await_command(struct guard *guard, bool goes_on)
 {
     int status;

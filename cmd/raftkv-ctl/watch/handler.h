@@ -7,7 +7,8 @@
 /* Not an exit status: nobody reads the output any more, so the watch ends without a failure. */
 enum { HANDLER_READER_GONE = -1 };
 
-/* Returns EXIT_DONE if all events were handled. Without a `command`, it prints them. */
+/* Runs `command` for the events, or prints them if it is NULL. Returns EXIT_DONE if all were
+ * handled. */
 int handler_run(const struct ctl *c, const char *const *command, const struct reply_events *events);
 
 struct handler_state {

@@ -13,8 +13,8 @@
 #include "lib/client/follower.h"
 
 enum {
-    PATIENCE_SETTLES =
-        10, /* changes that never settle are passed on after this many settling times */
+    /* Changes that never settle are passed on after this many settling times. */
+    PATIENCE_SETTLES = 10,
     PATIENCE_MIN_MS = 1000,
     RETRY_MIN_S = 1,
     RETRY_MAX_S = 30,
@@ -35,8 +35,10 @@ struct state_watch {
     struct handler_state last; /* its text is empty unless the last run has succeeded */
 };
 
-/* A JSON string cannot hold arbitrary bytes. Replacing them would hand CMD a value that nobody has written, and
- * failing would let one key stop the updates of all others. */
+/* Encodes the present state as a JSON object, unless that has been done. Keys and values that are
+ * not UTF-8 are left out, because a JSON string cannot hold arbitrary bytes. Replacing the bytes
+ * would hand CMD a value that nobody has written, and failing would let one key stop the updates of
+ * all others. */
 static void encode(struct state_watch *w)
 {
     const struct follower *f = &w->follower;
@@ -69,7 +71,8 @@ static void schedule_retry(struct state_watch *w, int status)
              status, w->last.version, w->retry_s);
 }
 
-/* Returns EXIT_DONE if the watch goes on. */
+/* Prints the state or runs CMD with it, unless the state equals the last one that was passed on.
+ * Returns EXIT_DONE if the watch goes on. */
 static int pass_on(struct state_watch *w)
 {
     char shown[SHOWN_KEY_BYTES];
@@ -98,7 +101,7 @@ static int pass_on(struct state_watch *w)
     return status;
 }
 
-/* The first state is due at once. */
+/* Schedules a changed state to be encoded and passed on. The first state is due at once. */
 static void note_change(struct state_watch *w, bool is_first)
 {
     const uint64_t now_us = clock_now_us(), settle_ms = w->options->settle_ms;
@@ -109,7 +112,8 @@ static void note_change(struct state_watch *w, bool is_first)
     buf_release(&w->next.text);
 }
 
-/* An attempt to connect must not hold back a state that is due. */
+/* The client's stop function. It ends a call if a state is overdue, which an attempt to connect
+ * must not hold back, or if the reader of the output is gone. */
 static bool must_stop(void *watch)
 {
     const struct state_watch *w = watch;

@@ -12,7 +12,7 @@ struct state_watch_options {
     uint64_t limit; /* of the states that are handled; 0: none */
 };
 
-/* Returns the exit status. */
+/* Runs the watch, and returns the exit status. */
 int state_watch(struct ctl *c, const struct state_watch_options *options);
 
 #endif

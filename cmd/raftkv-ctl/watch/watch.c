@@ -88,8 +88,8 @@ struct part {
     struct client_reply reply;
     pthread_t thread;
     bool running, interrupted;
-    bool
-        timed; /* its position was found from the time of --from, and no shard has accepted it yet */
+    /* The position was found from the time of --from, and no shard has accepted it yet. */
+    bool timed;
 };
 
 /* The mutex protects all of it, and is held while events are handled or queued. */
@@ -215,7 +215,8 @@ static int handle(struct part *p, const struct reply_events *events)
     return EXIT_DONE;
 }
 
-/* Returns EXIT_DONE if the watch goes on. Once it has begun, it outlasts any outage. */
+/* Handles a failure of one part, and returns EXIT_DONE if the watch goes on. A watch that has begun
+ * outlasts any outage. */
 static int failed(struct part *p, int code, const struct err *err)
 {
     struct follower *f = p->f;
