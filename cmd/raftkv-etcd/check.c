@@ -212,7 +212,8 @@ static bool is_self_signed(const struct node_etcd *etcd, const char *cert)
     return false;
 }
 
-/* A member creates a self-signed certificate itself. */
+/* Fails if a set of TLS files cannot be loaded. Self-signed certificates are skipped, because a
+ * member creates those itself. */
 static int test_tls(const struct node_etcd *etcd, struct err *err)
 {
     int code = 0;
@@ -278,7 +279,8 @@ static int read_settings(struct flags *flags, const char *dir, struct etcd_setti
 
 /* ---- the command ---- */
 
-/* A member that has shut etcd out only warns of narrowed settings and of its certificates. */
+/* Checks a member's data directory. Once a member has shut etcd out, narrowed settings and flaws of
+ * its certificates are only warnings. */
 static int check_directory(const struct flags *flags, const struct etcd_settings *settings,
                            struct err *err)
 {

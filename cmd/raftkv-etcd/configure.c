@@ -42,7 +42,8 @@ static const char *variable(const char *name, const char *fallback)
     return value && *value ? value : fallback;
 }
 
-/* etcd's tools own the membership, so a member is never replaced. */
+/* Reads the variables for healing and scrubbing. etcd's tools own the membership, so a member is
+ * never replaced. */
 static int choose_healing(struct member_options *member, struct err *err)
 {
     const char *heal = variable("RAFTKV_HEAL", "state");

@@ -120,7 +120,8 @@ static int open_copy(const char *path, struct kv_view **view, struct err *err)
     return code;
 }
 
-/* A cluster of raftkv-etcd leaves format 2 before it takes any keys. */
+/* Opens the state in a data directory, and fails if it has none yet. A cluster of raftkv-etcd
+ * leaves format 2 before it takes any keys. */
 static int open_directory(const char *given, struct kv_view **view, struct err *err)
 {
     char ours[PATH_MAX + 32], etcds[PATH_MAX + 32];
@@ -187,7 +188,7 @@ static int write_all(struct export *e, int fd, const char *name, struct err *err
     return 0;
 }
 
-/* Like etcdctl, it gives the file its name only once that is complete. */
+/* Writes the snapshot. As in etcdctl, the file gets its name only once it is complete. */
 static int write_file(struct export *e, const char *file, struct err *err)
 {
     char part[PATH_MAX + 32];
