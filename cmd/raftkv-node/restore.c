@@ -77,7 +77,8 @@ static int parse(int argc, char **argv, const char **file, bool *help, struct er
 
 /* ---- the state file of a stopped node ---- */
 
-/* An unfinished restore also leaves a state file beside a log. */
+/* Returns whether `directory` is the destination of the restore. An unfinished restore leaves a
+ * state file beside a log there, as a stopped node does. */
 static bool is_destination(const char *directory)
 {
     struct stat a, b;
@@ -114,7 +115,8 @@ static int restore_from_copy(const char *directory, const char *scratch, struct 
     return code;
 }
 
-/* Signals wait until the copy of the directory has been deleted. */
+/* Restores a stopped node's state and log, by way of a temporary copy of its directory. Signals are
+ * blocked until the copy has been deleted. */
 static int restore_with_log(const char *directory, struct restored *out, struct err *err)
 {
     char scratch[PATH_MAX];
@@ -180,7 +182,8 @@ int restore_main(int argc, char **argv)
     char directory[PATH_MAX];
     const bool beside_log = code == 0 && backup_has_log(file, directory);
     const bool has_log = beside_log && !is_destination(directory);
-    /* Releases up to 0.5.0 do not mark their state files. */
+    /* A state file is recognized by its name, because releases up to 0.5.0 do not mark their state
+     * files. */
     if (code == 0 && !beside_log && backup_is_named_as_state(file))
         code = err_set(&err, ERR_USAGE,
                        "%s has the name of a member's state file, which may lack acknowledged "

@@ -22,7 +22,8 @@ static int compare_names(const void *a, const void *b)
                   ((const struct member_address *)b)->name);
 }
 
-/* A node that the list does not name never bootstraps. */
+/* Makes a node that --cluster does not name join the listed members, which needs --heal all. Such a
+ * node never bootstraps. */
 static int join_founders(struct member_options *m, struct err *err)
 {
     static_assert((int)MEMBER_JOIN_MAX >= (int)RAFT_MEMBERS_MAX, "all founders fit");
@@ -77,8 +78,9 @@ static int parse_cluster(const struct settings *set, struct node_options *o, str
     return code || self ? code : join_founders(&o->member, err);
 }
 
-/* A list in the data directory replaces --join until the cluster has formed. Unlike --cluster it is lost with the data, so
- * nodes that have all lost their data do not bootstrap a second cluster. The text is never freed. */
+/* Reads the file "founders" in the data directory, whose list replaces --join until the cluster has
+ * formed. Unlike --cluster, the list is lost with the data, so nodes that have all lost their data
+ * do not bootstrap a second cluster. The text is never freed. */
 static int read_founders(struct settings *set, struct node_options *o, struct err *err)
 {
     static char path[PATH_MAX];
@@ -296,7 +298,9 @@ static const char *network_url(const struct member_options *m)
     return m->etcd_url && !url_is_loopback(m->etcd_url) ? m->etcd_url : nullptr;
 }
 
-/* A connection without TLS may claim to be a member's, so a node that accepts one cannot keep strangers out. */
+/* Sets o->server.reach, and refuses a node that the network can reach without TLS, unless
+ * --insecure is given. A connection without TLS may claim to be a member's, so a node that accepts
+ * one cannot keep strangers out. */
 static int check_reach(const struct settings *set, struct node_options *o, struct err *err)
 {
     const char *url = network_url(&o->member);

@@ -6,7 +6,8 @@
 
 #include "lib/net/url.h"
 
-/* An option that would have no effect is an error, because its user believes in a protection. */
+/* Refuses a TLS option that lacks another one that it needs. An option that would have no effect is
+ * an error, because its user relies on a protection. */
 static int check_needs(const struct node_options *o, struct err *err)
 {
     const struct member_options *m = &o->member;
