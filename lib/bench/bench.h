@@ -48,8 +48,8 @@ struct bench_options {
     const char *endpoints;    /* comma-separated URLs; NULL: start local nodes */
     uint32_t local;           /* number of local nodes */
     const char *node_program; /* path of raftkv-node, for local nodes */
-    const char
-        *node_variables;     /* the variables that configure them, for the reports; may be NULL */
+    /* The variables that configure the local nodes, for the reports; may be NULL. */
+    const char *node_variables;
     bool etcd;               /* speak etcd's gRPC API instead of HTTP */
     bool leader_only;        /* send all requests to the leader instead of spreading them */
     const char *consistency; /* read consistency; NULL: the node's default */

@@ -208,7 +208,7 @@ static void take_header(struct channel_reply *r, const char *name, const char *v
     }
 }
 
-/* libcurl terminates the line with a NUL. */
+/* libcurl's callback for one header line, which it terminates with a NUL. */
 static size_t on_header(char *line, size_t size, size_t count, void *argument)
 {
     struct channel_call *call = argument;

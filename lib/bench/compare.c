@@ -51,7 +51,8 @@ static int order_rows(const void *one, const void *other)
     return (a->clients > b->clients) - (a->clients < b->clients);
 }
 
-/* Series of one point each share a row even if their loads differ, which a setting then shows. */
+/* Makes one row for each load. Series that have one point each share a row even if their loads
+ * differ, which then shows as a differing setting. */
 static void make_rows(struct compare *c)
 {
     unsigned points = 0;
@@ -102,7 +103,8 @@ const char *compare_setting(const struct compare_row *row, unsigned series, unsi
     return row->points[series] ? row->points[series]->settings[setting] : nullptr;
 }
 
-/* A result of an earlier release lacks some settings, which is no difference. */
+/* Returns whether two series differ in a setting. A result of an earlier release lacks some
+ * settings, which is no difference. */
 static bool differ(const struct compare_row *row, unsigned a, unsigned b, unsigned setting)
 {
     const char *one = compare_setting(row, a, setting), *other = compare_setting(row, b, setting);
@@ -175,7 +177,9 @@ static bool reaches(const struct series_point *p, unsigned op, enum series_figur
     return count_of(p, op, SERIES_ANSWERED) >= series_figures[f].quantile * total(p, op);
 }
 
-/* A few failures, or about as many as the baseline had, may fall on either side of a percentile. */
+/* Returns whether the percentile falls among the unanswered operations in `b`, but not in the
+ * baseline `a`. A few failures, or about as many as the baseline had, do not count, because they
+ * may fall on either side of a percentile. */
 static bool lost_answers(const struct series_point *a, const struct series_point *b, unsigned op,
                          enum series_figure f)
 {
@@ -198,14 +202,16 @@ static double worse_by(enum series_figure f, double base, double value)
     return (f == SERIES_RATE ? -100 : 100) * (value - base) / base;
 }
 
-/* A regression that strikes only some runs widens the noise, and would hide in it. */
+/* Returns whether `b` is typically worse by the factor FAR_WORSE than every run of `a`. A
+ * regression that strikes only some runs widens the noise, and would otherwise hide in it. */
 static bool is_far_worse(const struct noise *a, const struct noise *b, enum series_figure f)
 {
     const double typical = exp(b->logarithmic.mean);
     return f == SERIES_RATE ? FAR_WORSE * typical < a->min : typical > FAR_WORSE * a->max;
 }
 
-/* `alarm` is the probability below which a difference is not chance. */
+/* Judges a figure of `b` against the baseline `a`. `alarm` is the probability below which a
+ * difference is not chance. */
 static enum compare_verdict weigh(const struct noise *a, const struct noise *b,
                                   enum series_figure f, double limit, double alarm)
 {
@@ -339,7 +345,8 @@ void compare_init(struct compare *c, const struct series *series, unsigned count
     *c = (struct compare){
         .series = series, .count = count, .gated = !isnan(limit), .limit = fmax(limit, 0)};
     make_rows(c);
-    /* Among dozens of figures, one would otherwise stand out by chance (Bonferroni's correction). */
+    /* The tests share FALSE_ALARMS (Bonferroni's correction), because among dozens of figures one
+     * would otherwise stand out by chance. */
     const double alarm = FALSE_ALARMS / fmax(count_tests(c), 1);
     for (unsigned s = 0; s < count; s++) {
         if (series[s].ended_early)

@@ -48,7 +48,8 @@ struct compare {
     enum compare_outcome outcome;
 };
 
-/* `limit` is the tolerated regression in per cent, or NAN if there is no gate. */
+/* Compares the series. `limit` is the tolerated regression in per cent, or NAN if there is no
+ * gate. */
 void compare_init(struct compare *c, const struct series *series, unsigned count, double limit);
 void compare_release(struct compare *c);
 

@@ -128,7 +128,8 @@ static bool is_zero(const struct compare *c, const struct compare_row *row, unsi
     return true;
 }
 
-/* Two single runs get every figure and no verdicts. All other tables leave out what adds nothing. */
+/* Prints the table of one load. Two single runs (`pair`) get every figure and no verdicts. All
+ * other tables leave out the lines that add nothing. */
 static void print_row(FILE *out, const struct compare *c, const struct compare_row *row, bool pair)
 {
     const int width = pair ? CELL : SPREAD_CELL;

@@ -123,7 +123,8 @@ static void read_deleted(struct slice body, struct record_result *told)
     api_item_release(&item);
 }
 
-/* Looks only at the beginning, because decoding every page would make the load generator the limit. */
+/* Returns whether a page has no items. Only its beginning is examined, because decoding every page
+ * would make the load generator the bottleneck. */
 static bool is_empty_page(struct slice body)
 {
     static const char pattern[] = "{\"items\":[]";

@@ -47,8 +47,8 @@ struct keys {
     _Atomic uint64_t next;      /* next key number in sequential order */
 };
 
-/* Afterwards, k->options describes the same keys without a further read of their file, which may be
- * a pipe. It is valid until keys_release. */
+/* Prepares the keys. Afterwards, k->options describes the same keys without a further read of their
+ * file, which may be a pipe. Those options are valid until keys_release. */
 int keys_init(struct keys *k, const struct keys_options *options, struct err *err);
 void keys_release(struct keys *k);
 /* Appends the key with that number to `out`. It has at most LIMIT_KEY_BYTES. */

@@ -161,7 +161,8 @@ static void end(struct lane *l, struct lane_calls *from, struct lane_call *call,
     TAILQ_INSERT_TAIL(&l->ended, call, link);
 }
 
-/* A failure is left to the next read, because the node may have sent a refusal first. */
+/* Sends as much of the request as the socket takes. A failure is left to the next read, because the
+ * node may have sent a refusal first. */
 static void write_request(struct lane *l, struct lane_call *call)
 {
     const size_t of_head = call->written < call->head.len ? call->written : call->head.len;

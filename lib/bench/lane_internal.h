@@ -37,7 +37,7 @@ bool lane_reaches(struct lane *l, const char *url);
 void lane_send(struct lane *l, struct lane_call *call);
 /* Handles an event of the epoll, and returns false if it is not the lane's. */
 bool lane_act_on(struct lane *l, uint64_t data, uint32_t events);
-uint64_t lane_due_us(const struct lane *l);  /* when lane_take has something at the latest */
+uint64_t lane_due_us(const struct lane *l);  /* the latest time to call lane_take */
 struct lane_call *lane_take(struct lane *l); /* returns a call that has ended, or NULL */
 
 #endif

@@ -7,10 +7,11 @@
 
 /* Stands for 0, which has no logarithm. Results have no smaller figure. */
 constexpr double LEAST_VALUE = 0.001;
-/* Latencies are rounded to buckets of 0.8 %, so equal values do not prove that there is no noise. */
+/* The least deviation that the test assumes. Latencies are rounded to buckets of 0.8 %, so equal
+ * values do not prove that there is no noise. */
 constexpr double LEAST_DEVIATION = 0.004;
 
-/* This is Welford's method, which does not subtract large sums from each other. */
+/* Adds a value by Welford's method, which does not subtract large sums from each other. */
 static void add_moments(struct noise_moments *m, unsigned count, double value)
 {
     double distance = value - m->mean;

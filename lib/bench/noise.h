@@ -12,7 +12,7 @@ struct noise { /* all zero: no values */
     unsigned count;
     double min, max;
     struct noise_moments {
-        double mean, squares; /* the sum of the squared distances from the mean */
+        double mean, squares; /* `squares` sums the squared distances from the mean */
     } plain, logarithmic;
 };
 

@@ -52,8 +52,8 @@ static void put_over_time(FILE *out, const struct bench_result *r, const char *t
     mem_free(points);
 }
 
-/* Each curve ends at the highest percentile that its sample supports; 1,000 answers reach 99.9
- * %. */
+/* Writes the chart of latency by percentile. Each curve ends at the highest percentile that its
+ * sample supports; 1,000 answers reach 99.9 %. */
 static void put_percentiles(FILE *out, const struct bench_result *r)
 {
     struct chart_point points[BENCH_OPS][PERCENTILE_POINTS];

@@ -84,8 +84,9 @@ static int open_history(struct bench *b, struct err *err)
     return code;
 }
 
-/* If the history is a pipe, it is opened before fleet_init blocks the signals, because opening
- * it waits for a reader. A regular file is truncated only after the cluster has been found. */
+/* Prepares the keys, the cluster and the history. If the history is a pipe, it is opened before
+ * fleet_init blocks the signals, because opening it waits for a reader. A regular file is truncated
+ * only after the cluster has been found. */
 static int begin(struct bench *b, struct err *err)
 {
     const struct bench_options *o = b->options;
@@ -311,7 +312,8 @@ static int measure(struct bench *b, struct err *err)
     return code;
 }
 
-/* Keys that remain would change what the next run measures, so a failure ends the load early. */
+/* Deletes the keys of the run. Keys that remain would change what the next run measures, so a
+ * failure ends the load early. */
 static void erase_keys(struct bench *b)
 {
     struct err err;

@@ -26,7 +26,7 @@ const struct series_figure_info series_figures[SERIES_FIGURES] = {
     [SERIES_ABSENT] = {"absent", "absent", false, 0},
 };
 
-/* The seed is left out, because it is random unless it is given. */
+/* The settings that are compared. The seed is left out, because it is random unless it is given. */
 const struct series_setting_info series_settings[SERIES_SETTINGS] = {
     {"version", false},
     {"workload", true},

@@ -42,7 +42,8 @@ extern const struct series_setting_info {
 struct series_point {
     double clients, rate; /* a rate of 0 is a closed loop */
     unsigned runs;
-    /* Those of its first run, without control characters; NULL: the file does not record it. */
+    /* The settings of the first run, without control characters; NULL: the file does not record
+     * that setting. */
     char *settings[SERIES_SETTINGS];
     const char *flaw; /* why a run does not describe the cluster under that load, or NULL */
     struct noise figures[SERIES_OPS][SERIES_FIGURES];

@@ -71,7 +71,8 @@ static bool requires_tls(const struct targets *t)
     return false;
 }
 
-/* Returns NULL if there are too many. This destroys `urls`. */
+/* Records the URLs of the shard `id`, and returns its entry, or NULL if there are too many shards.
+ * `urls` is overwritten. */
 static struct bench_owner *take_owner(struct worker *w, const char id[HEX128_BYTES], char *urls)
 {
     struct bench_shards *s = w->shards;

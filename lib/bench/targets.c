@@ -58,7 +58,8 @@ static int ask_as_user(struct targets *t, struct client *c, struct client_reply 
     return code;
 }
 
-/* A standby refuses this read, so it leaves the client at the primary if the endpoints include one. */
+/* Moves the client to the primary of a mirror if the endpoints include it, by making a read that a
+ * standby refuses. */
 static void seek_primary(struct client *c, const struct keys *keys, struct client_reply *reply)
 {
     struct buf key;

@@ -44,11 +44,11 @@ int bench_workload_parse_ratio(struct bench_workload *w, const char *text, struc
 enum bench_op bench_workload_draw(const struct bench_workload *w, struct prng *p, bool *insert);
 
 const char *bench_op_name(enum bench_op op);
-/* Returns whether it has any operation besides gets and scans. */
+/* Returns whether the workload has any operation besides gets and scans. */
 bool bench_workload_writes(const struct bench_workload *w);
-/* Returns whether it has an operation that expects its key to exist. */
+/* Returns whether the workload has an operation that expects its key to exist. */
 bool bench_workload_needs_keys(const struct bench_workload *w);
-/* Returns whether it has an operation that creates keys. */
+/* Returns whether the workload has an operation that creates keys. */
 bool bench_workload_creates_keys(const struct bench_workload *w);
 bool bench_workload_is_ycsb(const struct bench_workload *w);
 /* Returns whether this is one of the workloads txn, counter, watch and lock. */
