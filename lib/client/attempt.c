@@ -181,8 +181,9 @@ static bool ask_livez(const struct retry *t, struct wire *w, const struct wire_r
     return ask_path(t, w, grpc ? "/raftkv.v1.RaftKVService/GetIndex" : "/livez", like, wire);
 }
 
-/* A request that waits gets no bytes, whether its node is alive or hung, and sending it again could
- * cost its place in the queue. The node is therefore checked over a second connection. */
+/* Returns whether a waiting request should end, because the client is stopped or the node is hung.
+ * Such a request gets no bytes, whether its node is alive or hung, and sending it again could cost
+ * its place in the queue. The node is therefore checked over a second connection. */
 static bool waiting_ends(void *retry)
 {
     struct retry *t = retry;

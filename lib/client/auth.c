@@ -53,7 +53,8 @@ static int accept_change(const struct call *call, struct client_reply *reply, st
                         : json_walk(reply_body(reply), nullptr, nullptr, err);
 }
 
-/* A string in JSON cannot contain these quotes unescaped, so they show the field itself. */
+/* Returns whether the change has a token or a password. A string in JSON cannot contain unescaped
+ * quotes, so a match is always the field itself. */
 static bool carries_secret(const struct client_auth_change *change)
 {
     static const char pattern[] = "\"password\":\"";

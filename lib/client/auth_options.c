@@ -29,7 +29,7 @@ static void merge_variables(bool explicit[OPTIONS])
     }
 }
 
-/* As for options, an empty variable is not set. */
+/* Returns the text of a variable, or NULL. As for options, an empty variable counts as not set. */
 static const char *variable(const char *name)
 {
     const char *text = getenv(name);

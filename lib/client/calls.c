@@ -114,7 +114,8 @@ static int accept_batch(const struct call *, struct client_reply *reply, struct 
     return 0;
 }
 
-/* A raw value can be any bytes, so only the version in ETag shows that the reply is a value. */
+/* Accepts the reply to a raw read. A raw value can be any bytes, so only the version in ETag shows
+ * that the reply is a value. */
 static int accept_raw(const struct call *, struct client_reply *reply, struct err *err)
 {
     return reply->has_version
@@ -319,7 +320,8 @@ static int ask_status(struct client *c, const char *path, struct client_reply *r
     return err->code = ERR_INTERNAL;
 }
 
-/* The body of /members names no leader, but its header does. */
+/* Returns whether the status has what is wanted: the members, and for CLIENT_LEADER also a leader.
+ * The body of /members names no leader, but its header does. */
 static bool knows(const struct api_status *s, const struct client_reply *reply,
                   enum client_wanted wanted)
 {

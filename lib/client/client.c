@@ -384,8 +384,9 @@ static bool session_forgotten(struct retry *t)
         return false;
     if (s->seq == 1 && t->c->protocol == CLIENT_HTTP && !t->reply->has_index)
         return false; /* every reply of a node has an index */
-    /* The refusal's index suits the shard that has refused, but a call on a lease may pass through several. Then the
-     * session opens without RaftKV-Since. Only a repeated write needs that, and sends the lowest version. */
+    /* The refusal's index suits the shard that has refused, but a call on a lease may pass through
+     * several shards. After a second refusal, the session therefore opens without RaftKV-Since.
+     * Only a repeated write needs that header, and sends the lowest version in it. */
     t->omits_since = s->seq == 1 && t->reopened;
     t->reopened = true;
     s->broken = true;

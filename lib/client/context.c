@@ -139,7 +139,7 @@ static const struct {
     enum group group;
 } secrets[] = {{"RAFTKV_TOKEN", IDENTITY}, {"RAFTKV_PASSWORD", PASSWORD}};
 
-/* A file from Windows leaves a CR after each value. */
+/* The text is cut at a CR, which a file from Windows leaves after each value. */
 const char *context_variable(const char *name, char out[CONTEXT_VALUE_BYTES])
 {
     const char *text = getenv(name);
@@ -186,12 +186,14 @@ static void supply(struct context_choice *c, unsigned given)
         if (c->context.values[i][0] && !(given & context_fields[i].yields_to))
             c->supplied |= context_fields[i].gives;
     c->dropped |= c->supplied;
-    /* The password of the environment is that of its user. */
+    /* The password in the environment belongs to RAFTKV_USER, so it is dropped with that user. */
     if ((c->supplied & IDENTITY) && context_variable_is_set("RAFTKV_USER"))
         c->dropped |= PASSWORD;
 }
 
-/* The context has other endpoints than RAFTKV_ENDPOINTS. The other variables then belong to that other cluster. */
+/* Handles a context whose endpoints differ from RAFTKV_ENDPOINTS. The other variables then belong
+ * to the cluster of RAFTKV_ENDPOINTS, so they are dropped. Fails unless the context was typed, and
+ * also below a lock or a watch. */
 static int leave_other_cluster(struct context_choice *c, const char *chosen, bool was_typed,
                                struct err *err)
 {

@@ -28,7 +28,8 @@ static int accept_txn(const struct call *call, struct client_reply *reply, struc
     return 0;
 }
 
-/* 0.5.0 gives no cause when it refuses `keep_lease` in a session. Any other bad request is refused again. */
+/* Returns whether the error may be the refusal of `keep_lease` in a session, for which 0.5.0 gives
+ * no cause. A wrong guess is harmless, because any other bad request is refused again. */
 static bool may_be_keep_lease(const struct call *call, int code)
 {
     static const char field[] = "keep_lease";
@@ -37,8 +38,8 @@ static bool may_be_keep_lease(const struct call *call, int code)
             (call->body.len > 0 && memmem(call->body.data, call->body.len, field, strlen(field))));
 }
 
-/* Like client_call_target. In format 6, a node can keep the lease of a key in an addition only without a session, and so
- * can a node of 0.5.0. The call is then repeated without one. */
+/* Like client_call_target, but repeats a refused call without a session. In format 6, and in 0.5.0,
+ * a node can keep the lease of a key in an addition only without a session. */
 static int call_adding(struct client *c, struct call *call, struct buf *target, int code,
                        struct client_reply *reply, struct err *err)
 {

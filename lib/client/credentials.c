@@ -30,7 +30,7 @@ bool credentials_authorization(const struct credentials *c, char out[CREDENTIALS
     return out[0] != '\0';
 }
 
-/* ---- where they may go ---- */
+/* ---- where credentials may be sent ---- */
 
 static bool is_visible(const char *url)
 {
@@ -175,8 +175,8 @@ static void note_signal(int number)
     caught = number;
 }
 
-/* A signal takes effect only after the terminal shows what is typed again. Returns the number of
- * bytes read, or -1 with errno. */
+/* Prompts for a line, and reads it without echo. A signal takes effect only after the echo is
+ * restored. Returns the number of bytes read, or -1 with errno. */
 static ssize_t read_unseen(int fd, const char *prompt, char *line, size_t space)
 {
     static const int signals[] = {SIGINT, SIGQUIT, SIGTERM, SIGHUP, SIGTSTP};

@@ -16,7 +16,7 @@ enum {
 };
 #define CREDENTIALS_TOKEN_LEAD "rkv_"
 
-/* All zero means that there are none. */
+/* A token, or a user with a password. A zeroed struct means no credentials. */
 struct credentials {
     char user[AUTH_NAME_BYTES + 1];            /* "" with a token */
     char secret[CREDENTIALS_SECRET_BYTES + 1]; /* the token or the password */

@@ -33,7 +33,7 @@ static struct slice cursor_key(const char *cursor, uint8_t space[LIMIT_KEY_BYTES
     return slice_of(space, len + 1);
 }
 
-/* Returns 0 for the present. */
+/* Returns the revision that the scan reads, or 0 for the present. */
 static uint64_t scan_revision(const struct client_scan *s)
 {
     return s->cursor ? strtoull(s->cursor, nullptr, 10) : s->at == CLIENT_NOW ? 0 : s->at;
@@ -112,7 +112,8 @@ static bool tell_error(const struct api_error *e, struct wire_reply *reply, stru
     return api_error_encode(e, json) == 0;
 }
 
-/* The header has the present revision, also if an earlier one was read. */
+/* Converts a Range response to a page in JSON. The page gets the scan's revision, because the
+ * response's header has the present one even if an earlier one was read. */
 static bool tell_page(const struct client_scan *s, struct slice message, struct wire_reply *reply,
                       struct buf *json)
 {

@@ -112,7 +112,8 @@ static void merge_update(struct merge *m, struct follower_update update)
         f->changes[f->change_count++] = (struct follower_change){before, after};
 }
 
-/* It allocates before it changes anything, because libraftkv goes on after a failed allocation. */
+/* Merges the collected updates into the state. All memory is allocated before any key changes,
+ * because libraftkv goes on after a failed allocation. */
 static void apply(struct follower *f, uint64_t version, bool replaces)
 {
     const size_t count = f->update_count;
@@ -155,7 +156,7 @@ static void collect_take(struct follower *f, struct reply_events *events)
     reply_events_release(events);
 }
 
-/* Returns ERR_AGAIN unless there is a new state. */
+/* Waits for events, and applies them. Returns ERR_AGAIN unless there is a new state. */
 static int receive(struct follower *f, uint64_t until_us, struct client_reply *reply,
                    struct err *err)
 {

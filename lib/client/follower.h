@@ -14,7 +14,7 @@ struct follower_change {
     struct reply_item *before, *after; /* NULL where the key is absent */
 };
 
-/* Set the first group of fields, and leave the others 0. */
+/* A follower of one prefix. Set the first group of fields, and leave the others 0. */
 struct follower {
     struct slice prefix; /* it must outlive the follower */
     bool one_key;        /* the prefix is the only key */

@@ -32,7 +32,8 @@ bool identity_is_renewable(const struct client *c)
     return c->credentials.file[0] || status.validity[TLS_CERT].until_s != 0;
 }
 
-/* An open connection would go on presenting the former certificate. */
+/* Reloads the TLS files if they have changed, and returns whether there are new ones. The
+ * connections are then closed, because they would go on presenting the former certificate. */
 static bool refresh_tls(struct client *c, uint64_t age_us)
 {
     struct tls *tls = curl_setup_tls_of(c->tls);

@@ -7,7 +7,9 @@
 #include "lib/base/check.h"
 #include "lib/base/mem.h"
 
-/* A member of 0.5.0 keeps the version in the cursor of a scan only with `at`, and never in that of a lookup. */
+/* Fetches the next page. If a first page has a cursor without a version, it is fetched again with
+ * `at`; a later page that may show another moment gives ERR_COMPACTED. A member of 0.5.0 keeps the
+ * version in the cursor of a scan only with `at`, and never in that of a lookup. */
 static int fetch(struct client *c, const struct client_pages *p, struct client_reply *reply,
                  struct api_page *page, struct err *err)
 {

@@ -4,13 +4,13 @@
 
 #include "lib/client/client.h"
 
-/* Set `scan`, and leave the other fields 0. The bounds of the scan are needed only for the first page, and its limit may
- * change between pages. */
+/* The position in a scan or a lookup. Set `scan`, and leave the other fields 0. The bounds of the
+ * scan are needed only for the first page, and its limit may change between pages. */
 struct client_pages {
     struct client_scan scan;
     bool done; /* the last page has been read */
-    bool
-        lost; /* the last call has failed because the store cannot show the moment of the first page */
+    /* The last call has failed because the store cannot show the moment of the first page. */
+    bool lost;
     char *cursor;
     uint64_t version; /* of the last page */
 };

@@ -35,7 +35,8 @@ static int extend_lease(struct lock_holder *h, struct client *c, struct client_r
     return code;
 }
 
-/* Sets `lease` to 0 if the key has none, and `version` too if it is absent. */
+/* Reads the key's version and lease. Sets `lease` to 0 if the key has none, and `version` too if
+ * the key is absent. */
 static int read_key(struct client *c, struct slice key, struct client_reply *reply,
                     uint64_t *version, uint64_t *lease, struct err *err)
 {
@@ -91,7 +92,8 @@ int registration_refresh(struct registration *r, struct client *c, struct client
     return code;
 }
 
-/* A lease can end between two calls of a round only if they are delayed. */
+/* ERR_LEASE_UNKNOWN counts as an outage, because a lease can end between two calls of a round only
+ * if they are delayed. */
 bool registration_is_outage(int code, const struct client_reply *reply)
 {
     return code == ERR_UNKNOWN || code == ERR_LEASE_UNKNOWN || client_is_outage(code, reply);

@@ -29,7 +29,7 @@ void registration_init(struct registration *r, struct slice key, struct slice va
  * not hold. The client's reads become linearizable. */
 [[nodiscard]] int registration_refresh(struct registration *r, struct client *c,
                                        struct client_reply *reply, struct err *err);
-/* Whether that failure is due to an outage. */
+/* Returns whether a failure of registration_refresh is due to an outage. */
 bool registration_is_outage(int code, const struct client_reply *reply);
 /* Makes further rounds until lock_holder_end. It replaces the client's `stop`, and may shorten its timeout. */
 void registration_keep(struct registration *r, struct client *c, struct client_reply *reply);

@@ -52,7 +52,7 @@ static void forget_lost_owners(struct client_shards *s)
     }
 }
 
-/* Returns NULL if there are too many. */
+/* Returns the stored copy of a URL, which is added if it is new, or NULL if there are too many. */
 static char *keep_url(struct client_shards *s, const char *url)
 {
     for (size_t i = 0; i < s->url_count; i++)
@@ -69,7 +69,7 @@ static bool requires_tls(const struct client *c)
     return false;
 }
 
-/* This destroys `urls`. */
+/* Sets the owner's endpoints to the usable ones among `urls`, which is overwritten. */
 static void set_endpoints(const struct client *c, struct owner *o, char *urls)
 {
     char *rest = nullptr;
@@ -85,7 +85,7 @@ static void set_endpoints(const struct client *c, struct owner *o, char *urls)
     o->at = o->at < o->endpoint_count ? o->at : 0;
 }
 
-/* Returns NULL if there are too many. */
+/* Returns the owner with that id, which is added if it is new, or NULL if there are too many. */
 static struct owner *owner_of(struct client_shards *s, const char id[HEX128_BYTES])
 {
     for (size_t i = 0; i < s->owner_count; i++)

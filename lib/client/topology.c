@@ -61,13 +61,15 @@ void topology_add_map(struct topology *t, struct topology_cluster *c, const stru
     }
 }
 
-/* One of the two may have forgotten the other, after a stop of the mirror or a promotion. */
+/* It is enough that one cluster names the other, because either may have forgotten its partner
+ * after a stop of the mirror or a promotion. */
 bool topology_are_partners(const struct topology_cluster *a, const struct topology_cluster *b)
 {
     return strcmp(a->partner, b->id) == 0 || strcmp(b->partner, a->id) == 0;
 }
 
-/* A shard whose map is not known, or that has deleted it, is still named by the maps of the others. */
+/* Returns whether two clusters are the sites of a mirror, or shards of one store. A shard whose map
+ * is not known, or that has deleted it, is still named by the maps of the others. */
 static bool are_related(const struct topology *t, const struct topology_cluster *a,
                         const struct topology_cluster *b)
 {

@@ -119,7 +119,8 @@ static bool is_member_url(const struct api_status *status, const char *url)
     return false;
 }
 
-/* Each member that is down explains one silent address, which may be its alias. */
+/* Returns the number of members that are down. Each explains one silent address, which may be its
+ * alias. */
 static int count_down(const struct api_status *status)
 {
     int count = 0;
@@ -184,7 +185,8 @@ static uint64_t without_map(const struct topology_answers *all)
     return set;
 }
 
-/* Only maps show that shards are related, so a missing one gets the command's whole timeout before a refusal. */
+/* Like topology_answers_check, but asks again for missing maps before a refusal, with the command's
+ * whole timeout. Only maps show that shards are related. */
 static int check_with_maps(struct topology_answers *all, enum topology_scope scope, struct err *err)
 {
     if (scope != SCOPE_CLUSTER && topology_check(&all->topology, scope, err) != 0)

@@ -19,9 +19,8 @@
 #include "lib/net/url.h"
 
 enum {
-    PIECE_BYTES =
-        64
-        << 10, /* of one read or write; more than a record of TLS, so OpenSSL holds nothing back */
+    /* The size of one read or write. It exceeds a record of TLS, so OpenSSL holds nothing back. */
+    PIECE_BYTES = 64 << 10,
     OUTPUT_BYTES_MAX = 1 << 20,
     IDLE_US = 118000000, /* a firewall may have forgotten a connection that was unused for longer */
     HEADERS_MAX = WIRE_HEADERS_MAX + 2,
@@ -110,7 +109,8 @@ static void take_header(void *wire, const char *name, const char *value)
     wire_take_header(w->reply, name, value);
 }
 
-/* It must return to nghttp2 even without memory, because libraftkv continues after that failure. */
+/* Appends a piece to the reply's body, and returns false at the limit or without memory. It must
+ * return to nghttp2 even without memory, because libraftkv continues after that failure. */
 static bool take_body(void *wire, struct slice piece)
 {
     struct wire *w = wire;
@@ -218,7 +218,8 @@ static void fill_output(struct wire *w)
     w->unsent = slice_of(w->output.data, w->output.len);
 }
 
-/* After a failure the reply is still read, because a server may refuse a request before it has all of it. */
+/* Sends as much of the request as the socket takes. After a failure the reply is still read,
+ * because a server may refuse a request before it has received all of it. */
 static void send_output(struct wire *w)
 {
     while (!w->cannot_send) {
@@ -311,7 +312,8 @@ void wire_disconnect(struct wire *w)
         drop(w, w->connections[0]);
 }
 
-/* Keeps the connection of the exchange only if both sides have sent all that they had. */
+/* Ends the exchange's use of its connection, which is kept only if both sides have sent all that
+ * they had. */
 static void release_connection(struct wire *w)
 {
     struct connection *c = w->connection;
@@ -322,7 +324,8 @@ static void release_connection(struct wire *w)
         c->used_us = clock_now_us();
 }
 
-/* A write on a connection that the server has closed would have an unknown outcome, so its input is read first. */
+/* Returns whether an idle connection can carry another request. Its input is read first, because a
+ * write on a connection that the server has closed would have an unknown outcome. */
 static bool is_usable(struct wire *w, struct connection *c)
 {
     size_t len;
@@ -474,8 +477,9 @@ static void begin(struct wire *w, const struct wire_request *request, struct wir
     dial_begin(&w->dial, request);
 }
 
-/* The address of a TLS handshake that has failed or stalled can be passed over. After any other failure, all addresses
- * have been tried, and count as one node until the next attempt. */
+/* Describes a failure to connect in `reply`. The address of a TLS handshake that has failed or
+ * stalled can be skipped later. After any other failure, all addresses have been tried, and count
+ * as one node until the next attempt. */
 static void note_not_connected(struct wire *w, struct wire_reply *reply)
 {
     struct wire_name *name = w->dial.request->name;

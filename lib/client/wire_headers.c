@@ -9,7 +9,7 @@
 
 enum { RETRY_AFTER_MAX_S = 86400 };
 
-/* A value that does not fit is ignored. */
+/* Copies a header's value, unless it does not fit. */
 static void copy(char *out, size_t size, const char *value)
 {
     const size_t len = strlen(value);
@@ -33,7 +33,8 @@ static bool is(const char *name, const char *wanted)
     return strcasecmp(name, wanted) == 0;
 }
 
-/* A long grpc-message is truncated, which is harmless because only people read it. */
+/* Stores a trailer of gRPC. A long grpc-message is truncated, which is harmless because only people
+ * read it. */
 static void take_trailer(struct wire_grpc *g, const char *name, const char *value)
 {
     uint64_t number;

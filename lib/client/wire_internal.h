@@ -87,7 +87,7 @@ struct wire_reply {
 
 struct wire;
 struct tls;
-/* `tls` must outlive the wire. NULL selects that of the process. */
+/* Creates a wire. `tls` must outlive it; NULL selects the TLS settings of the process. */
 struct wire *wire_new(struct tls *tls);
 void wire_free(struct wire *w);
 void wire_disconnect(struct wire *w); /* closes all connections */
