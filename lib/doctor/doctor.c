@@ -158,8 +158,9 @@ static void examine_encryption(struct doctor *d)
     }
 }
 
-/* Returns whether the cluster is open. That is no finding, because it takes an operator's decision, and a finding that never
- * ends would make the exit status useless. */
+/* Adds a note if the cluster is open to the network, and returns whether it is. This is no finding,
+ * because an open cluster takes an operator's decision, and a finding that never ends would make
+ * the exit status useless. */
 static bool note_exposure(struct doctor *d)
 {
     struct buf what;
@@ -313,7 +314,8 @@ static void write_notes(const struct doctor *d)
     json_finish(w);
 }
 
-/* An index is no reason to stop a rolling restart, because the next leader continues to build it. */
+/* Adds a note for each index that is being built. An index is no reason to stop a rolling restart,
+ * because the next leader continues to build it. */
 static void note_indexes(struct doctor *d)
 {
     struct reply_indexes all;
@@ -333,7 +335,9 @@ static void note_indexes(struct doctor *d)
     reply_indexes_release(&all);
 }
 
-/* A larger cluster could spare a further voter, but a rolling restart must end when one does not come back. */
+/* Returns whether a rolling restart may stop the next member. All voters must be ready: a larger
+ * cluster could spare a further voter, but a rolling restart must end when one does not come
+ * back. */
 static bool member_may_stop(const struct doctor *d)
 {
     for (uint32_t i = 0; i < d->status.member_count; i++)
@@ -343,7 +347,7 @@ static bool member_may_stop(const struct doctor *d)
            (doctor_voters(d) <= 2 || (d->health.fault_tolerance > 0 && !d->health.links_unproved));
 }
 
-/* Returns whether writes commit. */
+/* Makes all checks and writes the report. Returns whether writes commit. */
 static bool examine(struct doctor *d)
 {
     struct err role;
@@ -420,7 +424,8 @@ static void doctor_free(struct doctor *d)
     mem_free(d);
 }
 
-/* The caller frees `*out` in any case. */
+/* Examines the cluster with the id `wanted`, or the preferred one if that is NULL. The caller frees
+ * `*out` in any case. */
 static int examine_cluster(const struct doctor_options *options, const char *wanted,
                            struct buf *report, struct doctor **out, struct doctor_verdict *verdict,
                            struct err *err)
@@ -441,7 +446,8 @@ bool doctor_passes(const struct doctor_options *options, const struct doctor_ver
     return options->waits ? verdict->member_may_stop : verdict->findings == 0;
 }
 
-/* The first examination has reported an unrelated cluster, and has judged the health of the other shards. */
+/* Returns whether a further cluster needs an examination of its own. The first examination has
+ * already reported an unrelated cluster, and has judged the health of the other shards. */
 static bool needs_examination(const struct doctor *first, const struct topology_cluster *c)
 {
     const struct topology_cluster *examined = topology_preferred(&first->topology);

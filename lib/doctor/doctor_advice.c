@@ -65,7 +65,8 @@ static const struct phrase {
     {"{expect archive}", "--expect-archive 10m", "RAFTKV_EXPECT_ARCHIVE=10m"},
 };
 
-/* The endpoints decide only if no member answers, because they may belong to another cluster. */
+/* Returns whether the members run raftkv-etcd. The endpoints decide only if no member answers,
+ * because they may belong to another cluster. */
 static bool replaces_etcd(const struct doctor *d)
 {
     for (uint32_t i = 0; i < d->status.member_count; i++)
@@ -100,7 +101,8 @@ static const struct api_member *member_named(const struct doctor *d, const char 
     return nullptr;
 }
 
-/* Appends the next byte or name of `text`, which is no phrase, and returns what follows. */
+/* Appends the next byte of `text`, or the expansion of @, {id} or {leader}, and returns the rest of
+ * the text. */
 static const char *put_next(const struct doctor *d, const char *about, const char *text,
                             struct buf *out)
 {

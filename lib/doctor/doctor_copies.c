@@ -3,7 +3,8 @@
 
 #include "lib/doctor/doctor_internal.h"
 
-/* Each advice suits both programs. The node's own text has the option with which it takes over. */
+/* The advice on copies, which suits both raftkv-node and raftkv-etcd. The node's own message names
+ * the option with which a copy takes over. */
 static const char copy_advice[] = "stop that node and keep its data directory, unless it is to "
                                   "take the member's place; see 'Copies of a data directory' in "
                                   "raftkv-operations(7)";
@@ -18,7 +19,8 @@ static const char apart_advice[] =
 
 /* ---- what the members say ---- */
 
-/* Each member hears a copy, and it is reported once. */
+/* Every member tells of a copy that it has heard from, so d->copies makes sure that each copy is
+ * reported once. */
 bool doctor_report_copy(struct doctor *d, const char *name, const struct problem *p)
 {
     if (p->cause == CAUSE_RUNS_ON_COPY || p->cause == CAUSE_LISTED_NODE_APART) {
@@ -50,8 +52,8 @@ static bool read_uptime(struct doctor *d, const struct sighting *s, uint64_t *up
     return true;
 }
 
-/* A node may have several addresses. Its uptime tells it from another, because three readings of one
- * clock ascend. */
+/* Returns whether two sightings are different nodes, and not two addresses of one. The uptime tells
+ * nodes of the same name apart, because three readings of one clock ascend. */
 static bool are_two_nodes(struct doctor *d, const struct sighting *member, const struct sighting *s)
 {
     uint64_t before, between, after;
@@ -76,7 +78,8 @@ static bool report_own_word(struct doctor *d, const struct sighting *s, const ch
     return said;
 }
 
-/* While raftkv-etcd is held, it answers nothing but its checks. */
+/* Reports what a refusing node says of itself. While raftkv-etcd is held, it answers nothing but
+ * its checks. */
 bool doctor_explain_refusal(struct doctor *d, const struct sighting *s, const char *about)
 {
     return !s->answers && s->trouble.code == ERR_NO_LEADER && report_own_word(d, s, about);

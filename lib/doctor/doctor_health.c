@@ -136,7 +136,8 @@ void doctor_ask_leader(struct doctor *d)
     d->version = d->leader ? d->reply.index : 0;
 }
 
-/* Only its two ends know that a link is down because of a certificate. */
+/* Adds the TLS failures that a follower reports to the leader's problems. Only the two ends of a
+ * link know that it is down because of a certificate. */
 static void adopt_tls_problems(struct doctor *d, const char *follower, const struct problems *told)
 {
     for (const struct problem *p = told->list; p < told->list + told->count; p++)

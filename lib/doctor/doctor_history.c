@@ -22,7 +22,8 @@ static void put_heaviest(const struct api_writers *w, struct buf *note)
     }
 }
 
-/* Viewers with different rights share the report of a node, so that has no names if there are users. */
+/* Adds a note if the history is too short. The report of a node names no writers if there are
+ * users, because viewers with different rights share it. */
 static void note_history(struct doctor *d, int code, const char *shard_url)
 {
     struct api_writers w;

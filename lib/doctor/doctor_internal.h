@@ -93,8 +93,8 @@ struct doctor {
 
     struct buf *report;
     struct problems notes;
-    struct problems copies; /* those that members have heard, and that have been reported */
-    unsigned count;         /* of findings */
+    struct problems copies;               /* the copies of members that have been reported */
+    unsigned count;                       /* of findings */
     unsigned told[RAFT_MEMBERS_MAX];      /* for each member, the reported topics as a bit set */
     bool ready[RAFT_MEMBERS_MAX];         /* doctor itself has seen that it is */
     bool write_denied;                    /* the user may not make the trial write */
@@ -111,7 +111,7 @@ struct doctor {
 /* Reports a finding. `advice` may be empty; it passes through doctor_put_advice. */
 void doctor_find(struct doctor *d, int cause, const char *about, const char *what,
                  const char *advice);
-/* A note does not count as a finding. */
+/* Adds a note, which does not count as a finding. */
 void doctor_note(struct doctor *d, int cause, const char *text);
 uint32_t doctor_voters(const struct doctor *d);
 bool doctor_authenticates(struct doctor *d); /* whether the cluster requires it */
@@ -132,7 +132,8 @@ bool doctor_examine_copy(struct doctor *d, const struct sighting *s); /* at an e
 /* ---- doctor_faults.c; each returns whether it has reported that a fault stops or cuts off the node ---- */
 
 bool doctor_report_fault(struct doctor *d, const struct sighting *s, const char *about, int cause);
-/* Any other fault in the member's /readyz becomes a note. */
+/* Examines the member's /readyz. A fault that neither stops the member nor cuts it off becomes a
+ * note. */
 bool doctor_examine_faults(struct doctor *d, uint32_t member, const struct problems *checks);
 
 /* ---- doctor_health.c ---- */

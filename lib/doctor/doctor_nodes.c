@@ -14,7 +14,8 @@ static const char two_clusters_advice[] =
 
 /* ---- members ---- */
 
-/* A node that has failed the TLS handshake or denied access is running, and `why` names the cure. */
+/* Reports a node that has given no usable answer. One that has failed the TLS handshake or denied
+ * access is running, and `why` names the remedy. */
 static void report_unanswered(struct doctor *d, const struct sighting *s, const char *about,
                               const struct err *why, const char *advice)
 {
@@ -203,7 +204,8 @@ static void report_without_status(struct doctor *d, const struct sighting *s)
     problems_release(&checks);
 }
 
-/* A node's endpoints after its own are members that it remembers, and nobody's mistake. */
+/* Inside a node, only the first endpoint is examined. The others are members that the node
+ * remembers, so they cannot be a user's mistake. */
 void doctor_examine_endpoints(struct doctor *d)
 {
     for (size_t i = 0; i < (d->options.inside ? 1 : d->endpoint_count); i++) {

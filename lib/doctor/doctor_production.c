@@ -15,7 +15,8 @@ static bool has_enough_voters(struct doctor *d)
     return doctor_voters(d) >= VOTERS_MIN;
 }
 
-/* Two names of one member survive no failure. */
+/* Returns whether the endpoints lead to at least ENDPOINTS_MIN members. Members are counted,
+ * because two names of one member survive no failure. */
 static bool has_several_endpoints(struct doctor *d)
 {
     unsigned reached = 0;
@@ -28,7 +29,8 @@ static bool has_several_endpoints(struct doctor *d)
     return reached >= ENDPOINTS_MIN;
 }
 
-/* An archiver follows only the primary of a mirror, which doctor examines too if an endpoint leads to it. */
+/* Returns whether the cluster has an archive. An archiver follows only the primary of a mirror, so
+ * a standby passes if an endpoint leads to its primary, which doctor then examines too. */
 static bool is_archived(struct doctor *d)
 {
     if (!mirror_owns(d->mirror.side.role))
@@ -92,13 +94,15 @@ static bool is_insecure(const struct doctor *d, uint32_t member)
     return setup_of(d, member)->insecure || d->members[member].node.open_to_network;
 }
 
-/* A revocation that one member lacks does not keep anybody out. */
+/* Returns whether the member's trust differs from the leader's. A revocation that one member lacks
+ * does not keep anybody out. */
 static bool trusts_others(const struct doctor *d, uint32_t member)
 {
     return d->leader && setup_of(d, member)->trust != d->leader->node.setup.trust;
 }
 
-/* The members also agree while none of them has installed a revocation. */
+/* Returns whether the member's trust differs from the expected one. A comparison with the leader is
+ * not enough, because the members also agree while none of them has installed a revocation. */
 static bool lacks_folder(const struct doctor *d, uint32_t member)
 {
     return d->options.trust != 0 && setup_of(d, member)->trust != d->options.trust;
@@ -119,7 +123,8 @@ static bool is_not_scraped(const struct doctor *d, uint32_t member)
     return !setup_of(d, member)->scraped;
 }
 
-/* The member has read its clock at some moment of the request, so a slow answer is no error. */
+/* Returns whether the member's clock differs from this machine's by more than CLOCK_ERROR_MAX_MS.
+ * The member has read its clock at some moment of the request, so a slow answer is no error. */
 static bool has_wrong_clock(const struct doctor *d, uint32_t member)
 {
     const struct sighting *s = &d->members[member];
@@ -181,7 +186,7 @@ static const struct step {
 
 enum verdict { STEP_DONE, STEP_TODO, STEP_UNKNOWN };
 
-/* Describes what is missing in `todo`. */
+/* Judges one step of the checklist, and describes in `todo` what is missing. */
 static enum verdict judge(struct doctor *d, const struct step *step, struct buf *todo)
 {
     unsigned failing = 0, unchecked = 0;

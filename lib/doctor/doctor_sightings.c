@@ -93,14 +93,17 @@ static bool knows_more(const struct api_status *a, const struct api_status *b)
     return a->commit != b->commit ? a->commit > b->commit : a->change.kind && !b->change.kind;
 }
 
-/* A follower passes a client's request for the status on to its leader, but answers a node's itself. */
+/* Returns whether doctor runs inside a node, and both statuses have a leader in the same term. The
+ * leader's own status is then preferred: a follower passes a client's request for the status on to
+ * its leader, but answers a node's request itself. */
 static bool is_same_leader(const struct doctor *d, const struct api_status *a,
                            const struct api_status *b)
 {
     return d->options.inside && a->leader[0] && b->leader[0] && a->term == b->term;
 }
 
-/* `best` has a status for each cluster of the topology. */
+/* Asks an endpoint for its status, and keeps that if it is the best so far. `best` has a status for
+ * each cluster of the topology. */
 static void ask_status(struct doctor *d, size_t endpoint, struct api_status *best)
 {
     const struct sighting any_node = {.client = d->options.endpoints, .at = endpoint};

@@ -336,7 +336,8 @@ static void *ask_in_thread(void *shard)
     return nullptr;
 }
 
-/* Asks all at once, so that the clusters that are gone do not add up their timeouts. */
+/* Asks the clusters that have not been asked, and returns their number. All are asked at once, so
+ * that the timeouts of those that are gone do not add up. */
 static size_t ask_new(struct survey *v)
 {
     struct shard *due[SURVEY_MAX];

@@ -38,8 +38,8 @@ struct survey {
     void *context;                  /* the caller's */
     struct shard *list[SURVEY_MAX]; /* the first is at the endpoints */
     size_t count;
-    struct shard_map
-        *view;      /* the newest row that any map has for each key; only its rows are set */
+    /* The newest row that any map has for each key; only the rows of this map are set. */
+    struct shard_map *view;
     bool overflows; /* those rows do not fit, so the view is the first cluster's map */
     struct err failures[LIMIT_ENDPOINTS]; /* the caller's, for each of its endpoints */
 };
