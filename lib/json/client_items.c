@@ -76,7 +76,7 @@ enum item_field : uint8_t {
     VALUE_BASE64,
     DELETED,
     FOLDER,
-    OP, /* the first that a plain item lacks */
+    OP, /* the first field that a plain item lacks */
     FOUND,
     EXPIRED,
     BEFORE,

@@ -31,7 +31,7 @@ struct deployment {
     char variables[DEPLOYMENT_VARIABLES_MAX][DEPLOYMENT_TEXT_BYTES]; /* the archiver's NAME=VALUE */
 };
 
-/* `d` must be zero, and is released even after an error. */
+/* Decodes the file. `d` must be zeroed, and must be released even after an error. */
 [[nodiscard]] int deployment_decode(struct slice text, struct deployment *d, struct err *err);
 [[nodiscard]] int deployment_encode(const struct deployment *d, struct buf *out, struct err *err);
 void deployment_release(struct deployment *d);

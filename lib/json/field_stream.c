@@ -69,7 +69,8 @@ static bool descend(struct field_stream *s)
            json_text_fail(&s->text, "nested deeper than %d", LIMIT_JSON_DEPTH);
 }
 
-/* The search begins at the previous field, so it is short if the text has the order of the table. */
+/* Returns the field of that name, or NULL. The search begins at the previous field, so it is short
+ * if the text has the order of the table. */
 static const struct field *find_field(struct field_object *o, struct slice name)
 {
     for (size_t tried = 0, i = o->current; tried < o->count; tried++) {

@@ -27,7 +27,7 @@ struct field {
 /* The first two fields of a struct field_object. */
 #define FIELDS(table) (table), sizeof(table) / sizeof((table)[0])
 
-/* Set the fields up to `required`, and leave the others 0. */
+/* An object that is being read. Set the fields up to `required`, and leave the others 0. */
 struct field_object {
     const struct field *fields; /* at most 32, best in the order in which a node writes them */
     size_t count;
@@ -41,7 +41,8 @@ struct field_object {
     struct field_object *outer;
 };
 
-/* Set `err`, and `locate` if it is wanted, and leave the other fields 0. */
+/* A text that is being read. Set `err`, and `locate` if it is wanted, and leave the other fields
+ * 0. */
 struct field_stream {
     struct err *err; /* for the first error of a field; may be NULL */
     /* Gets the name of each field of the outermost object, and returns where to store the text of its value. */

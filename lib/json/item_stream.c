@@ -96,7 +96,7 @@ static const struct field_name {
 constexpr size_t FIELD_NAMES = sizeof(field_names) / sizeof(field_names[0]);
 static_assert(FIELD_NAMES < 64);
 
-/* Returns FIELD_NAMES for an unknown name. */
+/* Returns the position of the name in `field_names`, or FIELD_NAMES if it is unknown. */
 static size_t find_name(struct slice name)
 {
     if (name.len == 0 || name.len >= sizeof(field_names[0].name))
@@ -286,7 +286,8 @@ static int take_byte(struct item_stream *s, uint8_t c, struct err *err)
     return add(s, c, err);
 }
 
-/* Takes the bytes within an object for which take_byte would only follow the strings. It leaves at least one. */
+/* Consumes a run of bytes within an object in which take_byte would only track the strings. At
+ * least one byte is left in `rest`. */
 static int take_run(struct item_stream *s, struct slice *rest, struct err *err)
 {
     static const bool matters[256] = {['"'] = true, ['\\'] = true, ['\n'] = true, [':'] = true,
@@ -402,7 +403,8 @@ static int decode_wrapped(uint8_t *out, size_t *out_len, struct slice text)
     return code;
 }
 
-/* A field that is missing or null is empty. */
+/* Decodes a string field into `out`, from base64 if `encoded`. A field that is missing or null is
+ * empty. */
 static int take_bytes(struct json_text *t, struct slice text, const char *name, bool encoded,
                       size_t max, struct buf *out, struct err *err)
 {
@@ -501,7 +503,8 @@ int item_stream_details(const struct item_fields *f, struct item_details *detail
         return err_set(err, ERR_BAD_REQUEST,
                        "field '%s' must be a whole number, or a duration such as \"90s\"",
                        in_ms ? "ttl_ms" : "ttl");
-    /* A time in seconds, or a duration, would be long past, and the key would be left out. */
+    /* The least time that is accepted. A time in seconds, or a duration, would seem long past, and
+     * the key would be left out. */
     constexpr uint64_t earliest_ms = 100'000'000'000;
     if (is_given(f->text[EXPIRES]) && (!parse_number(f->text[EXPIRES], &details->expires_ms) ||
                                        details->expires_ms < earliest_ms))

@@ -13,7 +13,8 @@
 constexpr char DUMP_FIRST_MARK[] = " \t \t";
 constexpr char DUMP_LAST_MARK[] = "\t \t ";
 
-/* Initialize it with item_stream_init. Only the fields before `text` are for the caller. */
+/* Splits a text into items. Initialize it with item_stream_init. Only the fields before `text` are
+ * for the caller. */
 struct item_stream {
     uint64_t line, item_line; /* of the next byte, and of the first of the last item; from 1 */
     bool is_nested;           /* an item has been part of an array */
@@ -52,15 +53,17 @@ struct item_fields {
     struct err flaw;                   /* why it is no such line; its code is 0 if it is one */
 };
 
-/* Fails if the text is not a JSON object. After a success, the caller releases `f`. */
+/* Parses the text of an item. Fails if the text is not a JSON object. After a success, the caller
+ * releases `f`. */
 [[nodiscard]] int item_stream_parse(struct slice text, struct item_fields *f, struct err *err);
 void item_fields_release(struct item_fields *f);
 
 /* Returns the origin that the item's fields suggest. ITEM_OF_NOTHING is a page or an export without keys. */
 enum item_origin item_stream_origin(const struct item_fields *f);
-/* After a success, the caller releases `item`, and must not decode `f` again. An export may lack the value, and `has_value`
- * is then false. A field that no origin has is an error. Of an export's lease, or Consul's session, `item` shows only that
- * there is one. */
+/* Decodes the item as one of that origin. After a success, the caller releases `item`, and must not
+ * decode `f` again. An export may lack the value, and `has_value` is then false. A field that no
+ * origin has is an error. Of an export's lease, or Consul's session, `item` shows only that there
+ * is one. */
 int item_stream_decode(struct item_fields *f, enum item_origin origin, struct reply_item *item,
                        struct err *err);
 

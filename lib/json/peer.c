@@ -319,7 +319,8 @@ static bool take_entries(struct slice *rest, struct slice *entries)
     return true;
 }
 
-/* `run` receives the entries of the binary form, which only this reader accepts. */
+/* Reads a message whose fields are in the encoder's order, and returns false for any other text.
+ * `run` receives the entries of the binary form, which only this reader accepts. */
 static bool take_message(struct slice rest, struct peer_message *m, struct slice *entries,
                          struct slice *run)
 {
