@@ -2,7 +2,7 @@
 
 const ROWS_A_PAGE = 50;
 const VALUES_LISTED_BYTES = 256 << 10; // After this much, the rest of a page is listed without values.
-const SEARCHED_KEYS = 2000000; // A search then pauses, and offers to go on.
+const SEARCHED_KEYS = 2000000; // After this many keys, a search pauses and offers to go on.
 const EXCERPT_MARGIN = 16; // A match is shown after this many characters of its value.
 const FOLDER_TIMEOUT_MS = 65000;
 const FORMER_ROWS_MS = 200; // The rows of the former listing stay this long, so that a quick answer does not flicker.
@@ -105,7 +105,7 @@ function listOwnChange(key, item, existed) {
     }
 }
 
-/** Returns false if the keys could not be read. */
+/** Reads and shows the list of keys. Returns false if the keys could not be read. */
 async function listKeys() {
     const request = ++browser.requests, {listing} = browser, wanted = () => request === browser.requests;
     let failure = '';
@@ -152,7 +152,7 @@ function focusKey(name, preventScroll = false) {
     return rows.length > 0;
 }
 
-/** Leaves out the folder, unless a search has found its text only with that.
+/** Returns a key as its row shows it: without the folder, unless a search has found its text only with the folder.
  * @param {string} key */
 function rowName(key) {
     const folder = folderOf(browser.listing.prefix), name = escaped(key.startsWith(folder) && key.slice(folder.length) || key);
@@ -165,7 +165,7 @@ function showSearch() {
         ...prefix ? ['the keys that begin with ', literal(prefix)] : ['all keys'], ' for ', literal(contains), ', in any letter case.']);
 }
 
-/* The focus stays with its key when rows above it come or go. */
+/* Draws the list of keys. The focus stays with its key when rows above it come or go. */
 function showKeys() {
     const {query} = here, focused = $('keys').querySelector(':focus'), name = focused && focused.textContent;
     const {rows, searched, note, failure} = browser;
@@ -216,7 +216,7 @@ async function deleteFolder(prefix) {
     const queries = readableQueries(prefix, '', partsOf(prefix)), stillHere = whileHere();
     /** @param {string} query */
     const remove = query => new KeyWrite('DELETE', `kv?${query}&timeout=60s`, undefined, undefined, FOLDER_TIMEOUT_MS).send();
-    const versions = []; // Those of the count serve for a part whose delete gets no answer.
+    const versions = []; // The versions from the count serve for a part whose delete gets no answer.
     let total = 0, deleted = 0, failure = '';
     for (const query of queries) {
         const {count, index} = await call('GET', `kv?count&${query}&timeout=60s`, undefined, undefined, FOLDER_TIMEOUT_MS);

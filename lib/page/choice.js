@@ -36,7 +36,7 @@ function drawCheckbox(key) {
     return box;
 }
 
-/** A difference is computed when it is first opened.
+/** Draws one step. Its difference is computed when it is first opened.
  * @param {Step} step @param {boolean} open */
 function drawStep(step, open) {
     const {key, then, now, obstacle, ttl} = step;
@@ -59,7 +59,7 @@ function showChosen() {
         el('span', {class: 'dim'}, `You have chosen ${chosen.toLocaleString('en')} of ${counted(free, 'key')}.`)]);
 }
 
-/* If not all steps fit, those that replace a present value come first. */
+/* Shows the steps that pass the filter. If not all steps fit, those that replace a present value come first. */
 function showSteps() {
     const steps = filteredSteps();
     if (steps.length > STEPS_SHOWN)
@@ -71,7 +71,7 @@ function showSteps() {
     showChosen();
 }
 
-/** All keys are chosen at first, unless that would delete them all.
+/** Shows the steps of a new plan. All keys are chosen at first, unless that would delete them all.
  * @param {Plan} made */
 function beginChoice(made) {
     const subject = JSON.stringify([here.query.key, here.query.prefix, made.versions]);

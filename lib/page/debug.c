@@ -38,7 +38,7 @@ struct summary {
     uint64_t lease;
 };
 
-/* A transaction with a single operation is named after that operation. */
+/* Summarizes a transaction. One with a single operation is named after that operation. */
 static struct summary txn_summary(const struct command *c)
 {
     static const char *const names[TXN_KINDS] = {

@@ -145,7 +145,8 @@ static void add_header(struct buf *headers, const char *name, const char *value)
     buf_append_byte(headers, '\0');
 }
 
-/* With users but without TLS, raftkv-node accepts no forwarded request, not even its own. */
+/* Adds the headers with which the examination acts as the viewer. With users but without TLS,
+ * raftkv-node accepts no forwarded request, not even its own. */
 static void name_viewer(struct page_doctor *p, const struct http_request *r)
 {
     struct examination *e = &p->examination;

@@ -60,8 +60,8 @@ actions.discardOpen = () => {
 
 /* ---- the tab's storage ---- */
 
-/* Drafts outlast the loading of the page that follows the end of a login or a change of rights. They are stored apart from the
- * token, so that drafts that do not fit cannot affect the login. */
+/* The name under which the tab stores its drafts, so that they outlast the reload that follows the end of a login or a
+ * change of rights. They are stored apart from the token, so that drafts that do not fit cannot affect the login. */
 const DRAFTS_ITEM = `${API_ROOT} drafts`;
 
 /** @typedef {{user: string | null | undefined, draft: Draft}} StoredDraft `user` is null if there was no authentication */

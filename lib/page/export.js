@@ -4,12 +4,12 @@ const EXPORT_CHARACTERS = 256 << 20; // The file is assembled in memory.
 /* These end the first and the last line of a file that has several, so that load recognizes one that was cut. */
 const DUMP_FIRST_MARK = ' \t \t', DUMP_LAST_MARK = '\t \t ';
 const SINGLE_LEASES_MAX = 256; // An export that meets this many leases reads the list of all.
-const SUCCESSORS_MAX = 64; // How often it follows a key from a lease that has ended to its next one.
+const SUCCESSORS_MAX = 64; // How often an export follows a key from an ended lease to its next one.
 
 /** When a lease ends, in milliseconds since 1970.
  * @typedef {number | 'passed' | 'unknown'} LeaseEnd */
 
-/** Each lease is read only once, so that all its keys get the same time.
+/** Returns when a lease ends. Each lease is read only once, so that all its keys get the same time.
  * @param {string} id @param {Map<string, LeaseEnd>} ends @returns {Promise<LeaseEnd>} */
 async function leaseEnd(id, ends) {
     if (!ends.has(id)) {
@@ -28,8 +28,9 @@ async function leaseEnd(id, ends) {
     return ends.get(id) || 'unknown';
 }
 
-/** Leases are read later than the export's moment. A put with a TTL replaces its key's lease, so a key whose lease has ended
- * has expired only if it is gone too, or still has that lease. Otherwise it gets its present lease.
+/** Returns the item with the time at which its key expires, if that is known. Leases are read later than the export's
+ * moment. A put with a TTL replaces its key's lease, so a key whose lease has ended has expired only if it is gone too,
+ * or still has that lease. Otherwise it gets its present lease.
  * @param {Item} item @param {Map<string, LeaseEnd>} ends @returns {Promise<Item & {expires?: number}>} */
 async function withExpiry(item, ends) {
     for (let i = 0; item.lease && i <= SUCCESSORS_MAX; i++) {

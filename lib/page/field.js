@@ -48,8 +48,9 @@ function trailingSpaces(stream) {
     return inText ? null : 'trailing';
 }
 
-/** The library draws a tab or a special character as a mark, and reads only the mark's attribute back. A browser puts the text
- * of a dead key or an input method into the mark before the cursor, so this adds that text to the attribute.
+/** Makes CodeMirror read text that is typed into a mark. CodeMirror draws a tab or a special character as a mark, and
+ * reads only the mark's attribute back. A browser puts the text of a dead key or an input method into the mark before
+ * the cursor, so this function adds that text to the attribute.
  * @param {CodeMirror.Editor} view */
 function readTextInMarks(view) {
     const input = view.getInputField(), drawn = /** @type {WeakMap<Element, {shown: string, meant: string}>} */ (new WeakMap());
@@ -103,7 +104,8 @@ class ValueField {
         return this.known;
     }
 
-    /** The library's reader of composed text, which takes that from the page only after a delay. It has no public interface. */
+    /** CodeMirror's reader of composed text, which takes the text from the page only after a delay. The reader has no
+     * public interface. */
     get reader() {
         return /** @type {any} */ (this.view).display.input;
     }
@@ -113,7 +115,7 @@ class ValueField {
         return Boolean(this.reader.readDOMTimeout || (this.reader.composing && !this.reader.composing.done));
     }
 
-    /** Takes that text at once. */
+    /** Takes the composed text from the page at once. */
     endComposing() {
         this.reader.ensurePolled();
         if (this.composing)
@@ -160,7 +162,7 @@ class ValueField {
         view.scrollTo(left, top);
     }
 
-    /** This is an edit like any other, so Ctrl+Z takes it back.
+    /** Replaces the value. This is an edit like any other, so Ctrl+Z takes it back.
      * @param {string} bytes that the present notation can show */
     replace(bytes) {
         if (this.host.classList.contains('withheld'))

@@ -99,7 +99,8 @@ function fillEditor(key, value, escapes = false) {
     showEditorActions();
 }
 
-/* The actions follow the key that is typed, so a value that may only be read can still be copied to another key. */
+/* Shows the actions that the user's rights allow. They follow the key that is typed, so a value that may only be read
+ * can still be copied to another key. */
 function showEditorActions() {
     const key = typedKey(), [reads, writes] = [may.read, may.write].map(ranges => key ? covers(ranges, key) : ranges.length > 0);
     const fixed = !writes && (may.write.length === 0 || key === editor.key);
@@ -117,7 +118,7 @@ function showEditorActions() {
 /** @param {string} key */
 const hasHistory = key => Boolean(key) && covers(may.read, key);
 
-/** When a lease ends. Renewals change no key, so that of the open key is polled.
+/** When the lease of the open key ends. It is polled, because a renewal changes no key.
  * @type {{lease?: string, end: LeaseEnd}} */
 const expiry = {end: 'unknown'};
 
@@ -194,7 +195,8 @@ function openAbsent(key) {
     takeKey(key, undefined, '');
 }
 
-/** Typed text is kept as a draft if it belongs to another key, and is otherwise replaced only after a question.
+/** Reads a key into the editor. Typed text is kept as a draft if it belongs to another key, and is otherwise replaced
+ * only after a question.
  * @param {string} key */
 async function readKey(key) {
     const edit = ++edits;

@@ -28,7 +28,8 @@ const pollIndexes = poller(INDEXES_POLL_MS, async () => {
     showIndexes();
 });
 
-/* A page stays in the browser's history for any length of time, so it shows the present, as a page of keys does. */
+/* Shows one page of the keys that a lookup finds. A page stays in the browser's history for any length of time, so it
+ * shows the present, as a page of keys does. */
 async function listFound() {
     const {index, from, to, cursor} = here.query, stillHere = whileHere();
     const query = queryText(cursor ? {cursor} : {index, [to ? 'gte' : 'eq']: from, lte: to});

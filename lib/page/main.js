@@ -51,7 +51,8 @@ async function updateHeadline() {
     }
 }
 
-/* The first view waits for the first answer, which tells the members that can serve keys. */
+/* Polls the cluster and updates the page, every POLL_MS. The first view waits for the first answer, which tells the
+ * members that can serve keys. */
 async function watch() {
     if (session.state !== 'running')
         return;

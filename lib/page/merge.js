@@ -83,7 +83,7 @@ function mention(names, name) {
     return values.map(value => ({name, value}));
 }
 
-/** The elements of an array count as values of its field.
+/** Returns the settings of a JSON text. The elements of an array count as values of its field.
  * @param {string} bytes valid JSON @returns {Setting[]} */
 function jsonSettings(bytes) {
     const open = [{name: '', names: new Set()}];

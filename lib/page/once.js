@@ -27,7 +27,7 @@ class KeyWrite {
         this.session = this.newSession(latestIndex);
     }
 
-    /** A relay to another member takes no session.
+    /** Returns the headers of a new session, or false for a relay to another member, which takes no session.
      * @param {string | undefined} since */
     newSession(since) {
         return !this.request.path.startsWith('debug/members/') && {'RaftKV-Seq': '1', 'RaftKV-Since': since,
@@ -74,8 +74,8 @@ function callOnce(method, path, body) {
     });
 }
 
-/** A node may answer between the two clicks of a double click, and another button may then be under the pointer. Only
- * the buttons of the timeline are meant to be pressed in quick succession.
+/** Cancels a repeated click or key press. A node may answer between the two clicks of a double click, and another
+ * button may then be under the pointer. Only the buttons of the timeline are meant to be pressed in quick succession.
  * @param {Event} event */
 function ignoreRepeatedPress(event) {
     if (event.target instanceof Element && !event.target.closest('#timeline')) {

@@ -81,7 +81,8 @@ async function readPast(wanted) {
     return changes.sort((a, b) => b.timestamp - a.timestamp || b.version - a.version);
 }
 
-/* The list depends on the map of shards, which may arrive after the view has been entered. */
+/* Returns a text that identifies what the list should show. The list depends on the map of shards, which may arrive
+ * after the view has been entered. */
 function pastSubjectNow() {
     const {key, prefix = '', until} = here.query;
     return JSON.stringify([key, prefix, until, partsOf(prefix)]);

@@ -8,7 +8,8 @@
 
 /** @typedef {{value: string | undefined, terms: string, write: KeyWrite}} Unsettled */
 
-/** The latest write of each key while its outcome is unknown. To repeat it with the same `terms` is to ask for that outcome.
+/** The latest write of each key while its outcome is unknown. Repeating the write with the same `terms` asks for that
+ * outcome.
  * @type {Map<string, Unsettled>} */
 const unsettled = new Map();
 
@@ -16,7 +17,8 @@ const unsettled = new Map();
  * @param {number | undefined} version */
 const unchangedSince = version => version ? {'If-Match': `"${version}"`} : {'If-None-Match': '*'};
 
-/* This only explains a refusal, because the node may have been restarted with another limit since it served the page. */
+/* The node's limit for a value, in bytes. It is used only to explain a refusal, because the node may have been
+ * restarted with another limit since it served the page. */
 const VALUE_LIMIT = Number(document.documentElement.dataset.valueLimit);
 
 /** @param {number} bytes */
@@ -36,7 +38,8 @@ function chosenLease(item) {
     return item && item.lease && $('keep-lease').checked ? {lease: item.lease} : undefined;
 }
 
-/** A lease needs a transaction, because /debug/kv cannot name one. A condition needs the right to read.
+/** Returns the request for a write or a delete. A lease needs a transaction, because /debug/kv cannot name one. A
+ * condition needs the right to read.
  * @param {Saving} saving */
 function writeOf({key, value, base, leasing}) {
     const blind = !covers(may.read, key);

@@ -345,8 +345,9 @@ static int check_relay(const struct live_page *page, const struct http_request *
     return 0;
 }
 
-/* `id` is the part of the request's path that names the receiver, and the rest of the path is passed on.
- * `cluster` is NULL for a member of this cluster. */
+/* Passes a request on to the node `to`. `id` is the part of the request's path that names the
+ * receiver, and the rest of the path is passed on. `cluster` is NULL for a member of this
+ * cluster. */
 static void relay(struct live_page *page, struct http_request *r, const struct member_address *to,
                   const char *cluster, struct slice id)
 {

@@ -24,7 +24,8 @@ const pollHealth = poller(HEALTH_POLL_MS, async () => {
     markAge('timings', Boolean(lastHealth));
 });
 
-/** Returns the timings without what a fault has overtaken, which a node notices only at its next probe.
+/** Returns the timings without the members that a fault has disconnected, and with their links down. A node itself
+ * notices such a fault only at its next probe.
  * @param {Timings} timings @returns {Timings} */
 function withFaults({members, links}) {
     const away = new Set(!may.admin || recording.frames.length === 0 ? []

@@ -203,7 +203,8 @@ function transactionsOf(steps) {
     return groups;
 }
 
-/** A value may be larger than a transaction, but a single key needs none.
+/** Sends the steps as one write. A single key without a lease is sent as a put, because a value may be larger than a
+ * transaction.
  * @param {Step[]} steps */
 function sendSteps(steps) {
     const [{key, then, now}] = steps;

@@ -200,7 +200,8 @@ actions.revokeRole = name => manage(`Revoke the role ${shownName(name)} from ${s
     return 'The role was revoked.';
 });
 
-/** Only this answer has the token, so it is revoked if the user is no longer there to see it. */
+/** Creates a token, and shows it. Only this answer has the token, so it is revoked if the user is no longer there to
+ * see it. */
 async function createToken() {
     const typed = $('token-ttl').value.trim(), ms = durationOf(typed), user = chosenUser();
     const {token} = await callOnce('POST', 'tokens', {user, ttl: ms > 0 ? `${ms}ms` : typed || undefined})
@@ -232,7 +233,7 @@ async function setPassword(password) {
 onSubmit('set-password', () => manage('', () => setPassword($('password').value)));
 actions.removePassword = () => manage(`Remove the password of ${shownName(chosenUser())}`, () => setPassword(null));
 
-/* An empty prefix means all keys, which should not be granted by a slip. */
+/* An empty prefix means all keys, so the page asks before it grants such a right. */
 onSubmit('grant-right', () => {
     const scope = $('scope').value, typed = $('right-keys').value, typedEnd = $('right-end').value;
     const keys = unescaped(typed), end = scope === 'start' && unescaped(typedEnd);
