@@ -25,7 +25,7 @@ static void unlock_threads(void)
     pthread_mutex_unlock(&mutex);
 }
 
-/* A child has none of its parent's threads. */
+/* Clears the list in a child process, which has none of its parent's threads. */
 static void forget_threads(void)
 {
     threads = nullptr;

@@ -10,7 +10,8 @@
 #include "lib/base/mem.h"
 #include "lib/public/raftkv.h"
 
-/* With any other model, a thread's first use could allocate, and glibc aborts if that fails. */
+/* The innermost guard of this thread. With any other tls_model, a thread's first use of the
+ * variable could allocate, and glibc aborts if that fails. */
 [[gnu::tls_model("initial-exec")]] static thread_local struct guard *innermost;
 
 /* This replaces lib/base/check.c. */

@@ -296,7 +296,7 @@ int raftkv_set_tls(raftkv *kv, const char *ca_file, const char *cert_file, const
 
 enum source { FROM_TEXT, FROM_FILE };
 
-/* `user` is "" for a token. */
+/* Replaces the handle's credentials. `user` is "" for a token. */
 static int set_credentials(raftkv *kv, const char *user, enum source source, const char *given)
 {
     const enum secret_kind kind = user[0] ? SECRET_PASSWORD : SECRET_TOKEN;

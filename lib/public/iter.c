@@ -11,12 +11,13 @@
 
 enum { PAGE_SIZE_DEFAULT = 1000 };
 
-/* The history may lose the moment of the first page before a slow caller reaches the last. Once a caller has spent this long
- * on one page, the iterator therefore fetches the following ones, up to this size. */
+/* Once a caller has spent SLOW_PAGE_US on one page, the iterator fetches the following pages, up to
+ * AHEAD_BYTES_MAX. The history could otherwise lose the moment of the first page before a slow
+ * caller reaches the last. */
 constexpr uint64_t SLOW_PAGE_US = 500 * 1000;
 constexpr size_t AHEAD_BYTES_MAX = 64 << 20;
-constexpr size_t ITEM_BYTES =
-    sizeof(struct api_item) + 128; /* with the least that its buffers take */
+/* The size of an item, with the least that its buffers take. */
+constexpr size_t ITEM_BYTES = sizeof(struct api_item) + 128;
 
 #define ITER_OPTIONS                                                                               \
     (OPTION(LIMIT) | OPTION(PAGE_SIZE) | OPTION(REVERSE) | OPTION(KEYS_ONLY) | OPTION(SNAPSHOT))
@@ -166,7 +167,8 @@ static int next_page(raftkv_iter *iter)
     RETURN_CALL(iter->kv, fetch(iter));
 }
 
-/* A failure is not reported here, because the caller meets it again if it persists until the page is needed. */
+/* Fetches further pages if the caller is slow. A failure is not reported here, because the caller
+ * meets it again if it persists until the page is needed. */
 static int read_ahead(raftkv_iter *iter)
 {
     int status = RAFTKV_OK;

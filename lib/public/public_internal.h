@@ -82,9 +82,10 @@ struct exit_thread {
     struct exit_thread *next;
 };
 
-/* Call it before the first use of OpenSSL. */
+/* Registers the handlers for exit and fork. Call it before the first use of OpenSSL. */
 void exit_prepare(void);
-/* A thread of a lock does its work between these two, unless the first returns false. */
+/* The thread of a lock or a registration does its work between these two calls, unless the first
+ * returns false. */
 bool exit_admit(struct exit_thread *t);
 void exit_dismiss(struct exit_thread *t);
 

@@ -97,7 +97,8 @@ static struct slice copy_of(struct buf *copy, struct slice bytes)
     return slice_of(copy->data, copy->len);
 }
 
-/* The first round uses the releaser, because it changes the consistency of its client. */
+/* Checks the arguments, and makes the first round. The round uses the releaser, because a round
+ * changes the consistency of its client. */
 static int begin(raftkv_registration *r, struct slice key, struct slice value, uint64_t ttl_ms)
 {
     raftkv *kv = r->releaser;

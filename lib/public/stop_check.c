@@ -2,10 +2,11 @@
 #include "lib/base/clock.h"
 #include "lib/public/public_internal.h"
 
-/* A call asks several times even if it never waits, and a check may have to take the lock of an interpreter. */
+/* The least time between two runs of a check. A call asks several times even if it never waits, and
+ * a check may have to take the lock of an interpreter. */
 constexpr uint64_t CHECK_INTERVAL_US = 20 * 1000;
 
-/* guard.c gives the reason for the model. */
+/* The check of this thread. guard.c gives the reason for the tls_model. */
 [[gnu::tls_model("initial-exec")]] static thread_local struct {
     raftkv_stop_check function;
     uint64_t due_us;

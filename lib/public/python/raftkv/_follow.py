@@ -62,7 +62,7 @@ class Follower:
 
     def __init__(self, pool: Pool, prefix: Data, on_change: Callable[[State], object] | None, keys_only: bool) -> None:
         self._prefix, self._on_change = prefix, on_change
-        self._news = threading.Condition()  # it announces a change of the next three
+        self._news = threading.Condition()  # announces a change of the error, the state or the end
         self._error: Error | None = None
         self._ended = False
         member = Shared("follower", lib.follow_interrupt, lib.follow_free)

@@ -61,7 +61,10 @@ class Shared:
             self._free()
 
     def close(self) -> None:
-        """Does nothing when it is repeated, or in a child process."""
+        """Ends the calls in progress, and frees the object after its last use.
+
+        Does nothing when it is repeated, or in a child process.
+        """
         if self.inherited:
             return
         self._users.append(None)

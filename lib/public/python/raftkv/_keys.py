@@ -144,7 +144,10 @@ class Keys:
         return self._iterate(settings, lib.lookup, c_string("the name of an index", index))
 
     def _iterate(self, settings: Settings, begin: Callable[..., int], *arguments: object) -> Iterator[Item]:
-        """An iterator uses its handle, which therefore stays out of the pool until the end."""
+        """Yields the items of a scan or a lookup.
+
+        An iterator uses its handle, which therefore stays out of the pool until the end.
+        """
         cursor, item = c_void_p(), c_void_p()
         handle = self._pool.take()
         try:

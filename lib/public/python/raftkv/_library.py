@@ -45,7 +45,7 @@ TYPES: dict[str, Any] = {
     "p": ctypes.c_void_p,
 }
 
-# These can wait, so other threads run meanwhile.
+# The functions that can wait. They release the interpreter's lock, so other threads run meanwhile.
 WAITING = {
     "add": "i:pszlpp",
     "configure": "i:pss",
@@ -82,7 +82,8 @@ WAITING = {
     "watch_open": "i:pszpp",
 }
 
-# These keep the interpreter's lock. Beside a busy thread, each call would otherwise wait 5 ms to get it back.
+# The functions that keep the interpreter's lock. Beside a busy thread, each call would otherwise wait 5 ms to get it
+# back.
 QUICK = {
     "copy": "p:p",
     "event_item": "p:p",

@@ -37,7 +37,7 @@ class StopCheck:
             raised += (exception,)
 
 
-# A handler may make calls of its own, which need another check.
+# The checks that are not in use. A handler may make calls of its own, which need another check.
 _idle: list[StopCheck] = []
 
 

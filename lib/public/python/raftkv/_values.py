@@ -75,7 +75,7 @@ def milliseconds(what: str, seconds: float) -> int:
 
 
 def ttl_ms(seconds: float) -> int:
-    """The library would state the range in milliseconds."""
+    """Converts a TTL to milliseconds. The range is checked here, because the library would state it in milliseconds."""
     if not 1 <= seconds <= TTL_MAX_SECONDS:
         raise InvalidError(f"ttl must be from 1 to {TTL_MAX_SECONDS} seconds")
     return milliseconds("ttl", seconds)
