@@ -149,7 +149,8 @@ static void write_note(struct data_directory *d, struct data_line *line,
         row_note(d, line, put_hash(w->key, w->value, wall_ms));
 }
 
-/* The steps of both branches are recorded, because either may have run. */
+/* Records what one step of a transaction may have changed. The steps of both branches are recorded,
+ * because either may have run. */
 static void step_note(struct data_directory *d, struct data_line *line, const struct txn_step *step,
                       uint64_t wall_ms)
 {

@@ -75,7 +75,8 @@ bool data_tell_owed(const struct data_directory *all, size_t count, enum finding
 
 /* ---- accepting the loss ---- */
 
-/* The directory was unlocked since it was inspected, so its node may have run meanwhile. */
+/* Clears the record of lost entries in a directory's log. The record is compared first, because the
+ * directory has been unlocked since it was inspected, so its node may have run meanwhile. */
 static int forget_lost_entries(const struct data_directory *d, struct err *err)
 {
     struct data_dir *dir = nullptr;

@@ -103,7 +103,7 @@ static void item_tell(const struct state_pair *p, const char *table, const struc
               p->s->facts.applied, theirs, p->t->facts.applied);
 }
 
-/* Returns the number of items that differ. */
+/* Compares one table of two states. Returns the number of items that differ. */
 static uint64_t items_compare(const struct state_pair *p, const char *table,
                               const struct data_items *s, const struct data_items *t,
                               enum data_deletes deletes)

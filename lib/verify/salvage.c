@@ -148,8 +148,9 @@ static int state_choose(struct salvage *s, struct err *err)
 
 /* ---- the log ---- */
 
-/* A no-op takes the place of a lost entry, so that the later ones keep their versions. An entry whose term is lower than
- * that of its predecessor had been replaced by one that is lost. */
+/* Returns the entry at `index` in `out`. A no-op takes the place of a lost entry, so that the later
+ * ones keep their versions. An entry whose term is lower than that of its predecessor had been
+ * replaced by one that is lost. */
 static int next_entry(void *self, raft_index index, struct entry **out, struct err *err)
 {
     struct salvage *s = self;

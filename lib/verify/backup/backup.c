@@ -157,8 +157,9 @@ static int await_primary(struct fetch *f, struct api_mirror *mirror, struct err 
     }
 }
 
-/* A cluster that does not own its keys serves no linearizable read, and the client would take that
- * read to the partner. The standby's own report takes the place of that read. */
+/* Sets `role` to the cluster's role in a mirror, and with `wants_current` waits until a standby has
+ * caught up. A cluster that does not own its keys serves no linearizable read, and the client would
+ * take that read to the partner. The standby's own report takes the place of that read. */
 static int ask_role(struct fetch *f, enum mirror_role *role, struct err *err)
 {
     struct replicas *r = &f->members.replicas;
@@ -188,7 +189,8 @@ static int check_whole(const struct fetch *f, struct err *err)
     return 0;
 }
 
-/* Another shard would answer a read of its keys with its own version, so the probe needs a range of this one. */
+/* Reads the map of shards, and chooses the range that the probe reads. Another shard would answer a
+ * read of its keys with its own version, so the probe needs a range of this shard. */
 static int ask_shards(struct fetch *f, struct err *err)
 {
     struct replicas *r = &f->members.replicas;
@@ -490,7 +492,8 @@ static int fetch_round(struct fetch *f, struct backup_facts *facts, struct err *
     }
 }
 
-/* A member that sends a snapshot may be busy for hours, and is worth waiting for whatever is wrong with the others. */
+/* Tries the members in rounds, for as long as one is busy and --wait allows. A member that sends a
+ * snapshot may be busy for hours, and is worth waiting for whatever is wrong with the others. */
 static int fetch_in_rounds(struct fetch *f, struct backup_facts *facts, struct err *err)
 {
     const uint64_t until_us = clock_now_us() + f->options->wait_ms * 1000;
@@ -528,7 +531,8 @@ static int fetch_from_any(struct fetch *f, struct backup_facts *facts, struct er
     return code == ERR_NOT_FOUND ? ERR_UNREACHABLE : code;
 }
 
-/* Only a leader has the terms. The backup is valid without them, but then replaces none that has them. */
+/* Records the terms of the log in the backup. Only a leader has the terms. The backup is valid
+ * without them, but then replaces none that has them. */
 static void record_terms(struct fetch *f, const struct backup_facts *facts)
 {
     struct replicas *r = &f->members.replicas;

@@ -47,9 +47,8 @@ struct backup_result {
     char from[LIMIT_NAME_BYTES + 1];
     struct backup_facts facts;
     size_t same, voters; /* voters with the same digest, and all voters */
-    bool
-        /* A leader has confirmed that the backup has every write acknowledged before it began. */
-        confirmed;
+    /* A leader has confirmed that the backup has every write acknowledged before it began. */
+    bool confirmed;
 };
 
 /* Fetches a backup. Returns ERR_UNREACHABLE or ERR_NO_LEADER if no majority answers or no member

@@ -257,7 +257,8 @@ int backup_file_sync(struct backup_file *f, struct err *err)
     return code || durable_sync_file(f->fd) ? code : fail(f, "sync", err);
 }
 
-/* The second file is locked before it takes the place of the first. Its name is no longer than that one's. */
+/* The expanded file is locked before it takes the place of the fetched one. Its name has the same
+ * length, so it cannot be too long. */
 int backup_file_expand(struct backup_file *f, struct backup_facts *facts, struct err *err)
 {
     struct backup_file spare = {.path = mem_strdup(f->path), .fd = -1, .stream = -1};
@@ -276,8 +277,9 @@ int backup_file_expand(struct backup_file *f, struct backup_facts *facts, struct
 
 /* ---- delivering ---- */
 
-/* Only an equivalent backup may be replaced. A backup of another cluster or log can have the same time
- * and index, and thus the same name. */
+/* Returns whether `path` has a file that must not be replaced. Only an equivalent backup may be
+ * replaced. A backup of another cluster or log can have the same time and index, and thus the same
+ * name. */
 static bool is_taken(const char *path, const struct backup_facts *ours)
 {
     struct backup_facts theirs;

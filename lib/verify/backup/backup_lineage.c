@@ -23,8 +23,8 @@
 constexpr uint32_t PAGE_ROWS = 10000;
 constexpr size_t OWNER_BYTES = 24;
 static constexpr char TERMS_ATTRIBUTE[] = "user.raftkv.terms";
-constexpr size_t TERMS_BYTES_MAX =
-    128 * (size_t)LOG_PAGE_TERM_BYTES; /* one block of ext4 holds that */
+/* The most bytes of terms that are recorded. One block of ext4 holds them. */
+constexpr size_t TERMS_BYTES_MAX = 128 * (size_t)LOG_PAGE_TERM_BYTES;
 
 struct side {
     const char *path;
@@ -49,7 +49,8 @@ struct walk {
     int code;
 };
 
-/* The attribute begins with this, because it survives when another backup is copied into the file. */
+/* Encodes the index and the digest of a backup. The attribute begins with them, because an
+ * attribute survives when another backup is copied into the file. */
 static void encode_owner(const struct backup_facts *facts, uint8_t out[OWNER_BYTES])
 {
     le64enc(out, facts->index);
@@ -68,7 +69,7 @@ void backup_record_terms(const char *path, const struct backup_facts *facts, str
     setxattr(path, TERMS_ATTRIBUTE, value, OWNER_BYTES + len, 0);
 }
 
-/* The result is of zeros unless the file has recorded the term of that entry. */
+/* Returns the term that the file has recorded for the entry at `index`, or zeros if it has none. */
 static struct log_position recorded_term(struct side file, raft_index index)
 {
     uint8_t value[OWNER_BYTES + TERMS_BYTES_MAX], owner[OWNER_BYTES];
@@ -106,7 +107,8 @@ static bool is_same_write(const struct row *a, const struct row *b)
     return a->version == b->version && a->timestamp_ms == b->timestamp_ms;
 }
 
-/* A key whose last write is not later than the earlier state must be in that state too, from the same write. */
+/* Tests a row of the later state. A key whose last write is not later than the earlier state must
+ * be in that state too, from the same write. */
 static int test_later_row(struct comparison *c, const struct row *row)
 {
     struct row old;
@@ -116,7 +118,8 @@ static int test_later_row(struct comparison *c, const struct row *row)
     return code == ERR_NOT_FOUND || (code == 0 && !is_same_write(&old, row)) ? ERR_CONFLICT : code;
 }
 
-/* Each delete is either still a landmark in the file, or has left a tombstone. */
+/* Returns ERR_CONFLICT unless the key was deleted after the earlier state. Each delete is either
+ * still a landmark in the file, or has left a tombstone. */
 static int require_delete(struct comparison *c, struct slice key)
 {
     const struct history_base *history = c->later->base.history;
@@ -131,8 +134,8 @@ static int require_delete(struct comparison *c, struct slice key)
     return code == 0 && last <= c->version ? ERR_CONFLICT : code;
 }
 
-/* A key of the earlier state must have stayed as it is, or have been written or deleted since. The later state is read as far
- * back as its history permits. */
+/* Tests a row of the earlier state. The key must have stayed as it is, or have been written or
+ * deleted since. The later state is read as far back as its history permits. */
 static int test_earlier_row(struct comparison *c, const struct row *old)
 {
     struct state *later = c->later->state;
@@ -199,7 +202,8 @@ static int compare_rows(struct side earlier, struct side later, struct compariso
     return code;
 }
 
-/* Only trimming changes the time at which a timeline begins, unless the timeline begins again at a later version. */
+/* Returns whether the two states have different timelines. Only trimming changes the time at which
+ * a timeline begins, unless the timeline begins again at a later version. */
 static bool timelines_differ(const struct state_header *earlier, kv_version version,
                              const struct state_header *later)
 {
@@ -209,7 +213,8 @@ static bool timelines_differ(const struct state_header *earlier, kv_version vers
            later->timeline_start_ms != earlier->timeline_start_ms;
 }
 
-/* A shard, and a cluster that changes its role in a mirror, receives keys with the versions of another cluster. */
+/* Returns whether the versions of two states can be compared. A shard, and a cluster that changes
+ * its role in a mirror, receives keys with the versions of another cluster. */
 static bool versions_are_comparable(const struct state_header *a, const struct state_header *b)
 {
     return a->shard_revision == 0 && b->shard_revision == 0 &&

@@ -205,8 +205,8 @@ static void detour(struct replicas *r, const struct replica *misdirected)
 
 /* ---- finding the members ---- */
 
-/* Endpoints of different clusters are an error, because only the user knows which cluster is
- * meant. */
+/* Adds the members that answer at the endpoints. Endpoints of different clusters are an error,
+ * because only the user knows which cluster is meant. */
 static int find_at_endpoints(struct backup_members *m, struct err *err)
 {
     struct replicas *r = &m->replicas;
