@@ -89,7 +89,7 @@ static bool configure(SSL_CTX *context, struct tls *tls, const char *host)
            tls_client_prepare(tls, context, host);
 }
 
-/* RFC 6066 allows neither an address nor a final dot. */
+/* Sets the server name indication (SNI). RFC 6066 allows neither an address nor a final dot. */
 static bool name_server(SSL *ssl, const char *host)
 {
     char name[LIMIT_URL_BYTES + 1];

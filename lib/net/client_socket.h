@@ -8,7 +8,8 @@
 #include "lib/base/buf.h"
 #include "lib/net/tls/tls_client.h"
 
-/* It begins as zeros with a connected, non-blocking `fd`, and must not move. */
+/* A client's connection. Initialize it with zeros and a connected, non-blocking `fd`. The struct
+ * must not move. */
 struct client_socket {
     int fd;
     uint64_t moved; /* the bytes that the kernel has taken or delivered */
@@ -35,8 +36,9 @@ enum socket_result client_socket_handshake(struct client_socket *s, struct tls *
 enum socket_result client_socket_send(struct client_socket *s, struct slice *bytes);
 enum socket_result client_socket_receive(struct client_socket *s, uint8_t *out, size_t size,
                                          size_t *len);
-size_t client_socket_unacknowledged(
-    const struct client_socket *s); /* bytes; 0 if that is unknown */
+/* Returns the number of sent bytes that the server has not acknowledged, or 0 if that is
+ * unknown. */
+size_t client_socket_unacknowledged(const struct client_socket *s);
 void client_socket_close(struct client_socket *s);
 
 #endif

@@ -183,8 +183,8 @@ void connection_grant(struct connection *c, size_t bytes); /* opens the window a
 void connection_report(struct connection *c, enum io_kind kind, const uint8_t *data, size_t len);
 
 /* ---- cert_recheck.c ---- */
-void cert_recheck_input(
-    struct connection *c); /* input has arrived from a client with a certificate */
+/* Called when input has arrived from a client with a certificate. */
+void cert_recheck_input(struct connection *c);
 void cert_recheck_leave(struct connection *c);
 void cert_recheck_due(void *threads); /* the timer's callback */
 

@@ -156,7 +156,7 @@ static void decide_protocol(struct connection *c)
 
 static void on_ready(void *connection, int events);
 
-/* A failure leaves no poll, which is noticed when the socket is due. */
+/* Replaces the socket's poll. A failure leaves no poll, which is noticed when the socket is due. */
 static void renew_poll(struct connection *c)
 {
     struct socket *s = &c->socket;
@@ -166,7 +166,8 @@ static void renew_poll(struct connection *c)
                   &s->poll, nullptr);
 }
 
-/* No input is read before the certificate's address is judged, so no protocol has to wait for that. */
+/* Begins the check that the certificate is used from its own address. No input is read before the
+ * certificate's address is judged, so no protocol has to wait for that. */
 static void begin_locating(struct connection *c)
 {
     struct socket *s = &c->socket;
@@ -221,7 +222,8 @@ static void step_handshake(struct connection *c)
     watch(s);
 }
 
-/* The lanes take turns, so that none can starve another. Returns NULL if all are empty. */
+/* Takes the next connection that waits for its handshake. The lanes take turns, so that none can
+ * starve another. Returns NULL if all are empty. */
 static struct connection *take_handshake(struct io_loop *io)
 {
     for (int i = 0; i < TLS_LANES; i++) {
@@ -453,8 +455,8 @@ static void leave_loop(struct connection *c)
     s->poll = nullptr;
 }
 
-/* Unread input is discarded first, because it would turn the close into a reset, and the client could
- * lose the last response. */
+/* Closes the socket. Unread input is discarded first, because it would turn the close into a reset,
+ * and the client could lose the last response. */
 static void close_socket(struct connection *c)
 {
     struct socket *s = &c->socket;
@@ -478,8 +480,8 @@ static void close_socket(struct connection *c)
     report(c, IO_CLOSED, nullptr, 0);
 }
 
-/* A socket that becomes due again meanwhile waits for the next iteration, so that a fast client of an
- * endless stream cannot keep the loop here. */
+/* Serves the sockets that are due. A socket that becomes due again meanwhile waits for the next
+ * iteration, so that a fast client of an endless stream cannot keep the loop here. */
 void socket_serve_due(struct io_loop *io)
 {
     const struct connection *last = TAILQ_LAST(&io->due, connections);

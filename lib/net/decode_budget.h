@@ -12,12 +12,13 @@ enum {
     DECODE_BUDGET_FREE_BYTES = 2048, /* a smaller request does not wait */
 };
 
-/* The server zeroes it to begin a new turn. */
+/* The time until which this loop iteration may decode requests. The server zeroes it to begin a new
+ * iteration. */
 struct decode_budget {
     uint64_t until_us;
 };
 
-/* Returns whether a request may be decoded now. The first of each turn always may. */
+/* Returns whether a request may be decoded now. The first of each loop iteration always may. */
 static inline bool decode_budget_allows(struct decode_budget *d, size_t bytes)
 {
     if (bytes < DECODE_BUDGET_FREE_BYTES)

@@ -11,7 +11,7 @@
 
 #include <stdint.h>
 
-/* It begins as zeros. */
+/* The pace of the heartbeats to one peer. Initialize it with zeros. */
 struct heartbeat_pace {
     uint64_t narrow_until_us;
     uint64_t next_us; /* the earliest time of the next heartbeat on a narrow link */
@@ -19,7 +19,7 @@ struct heartbeat_pace {
     uint64_t quickest_us[2];
     uint64_t period_end_us;
     uint64_t delay_us;            /* by which the next heartbeat may be late, or 0 */
-    uint64_t delay_until_us;      /* that does not fall before this time */
+    uint64_t delay_until_us;      /* `delay_us` does not fall before this time */
     uint64_t sent_us, replied_us; /* of the latest heartbeat, and of the latest reply */
     uint64_t silent_gap_us;       /* between heartbeats while the peer is silent, or 0 */
 };
@@ -32,9 +32,10 @@ bool heartbeat_pace_is_late(uint64_t took_us, uint64_t election_us);
 /* `round_trip_us` is the kernel's, or 0. It tells a queue on the link from a pause of the peer. */
 void heartbeat_pace_note_reply(struct heartbeat_pace *p, uint64_t took_us, uint64_t round_trip_us,
                                uint64_t election_us, uint64_t now_us);
-/* A heartbeat has timed out after so long. */
+/* Reports that a heartbeat has timed out after `took_us`. */
 void heartbeat_pace_note_timeout(struct heartbeat_pace *p, uint64_t took_us, uint64_t now_us);
-/* A follower sends no heartbeats, and takes the delay that its leader announces. */
+/* Takes over the delay that the leader announces. A follower calls this, because it sends no
+ * heartbeats of its own. */
 void heartbeat_pace_adopt_delay(struct heartbeat_pace *p, uint64_t delay_us);
 /* Returns whether a heartbeat is to be sent beside `in_flight` small messages, and if so counts it as sent. */
 bool heartbeat_pace_admits(struct heartbeat_pace *p, unsigned in_flight, uint64_t election_us,

@@ -32,8 +32,9 @@ void link_close(struct link *link)
 
 /* ---- the verdict ---- */
 
-/* A proxy's 503 or 429 does not show that the request went no further. The reply must be a node's
- * own error. */
+/* Returns whether a node has refused the request as overloaded, without applying it. The reply must
+ * be a node's own error, because a proxy's 503 or 429 does not show that the request went no
+ * further. */
 static bool refused_unread(const struct http_result *result)
 {
     struct api_error e;
@@ -43,7 +44,8 @@ static bool refused_unread(const struct http_result *result)
            e.outcome == OUTCOME_NOT_APPLIED;
 }
 
-/* A node compares the cluster that a request names with its own before it acts. */
+/* Returns whether the reply of another cluster shows that it has not acted. A node compares the
+ * cluster that a request names with its own before it acts. */
 static bool refused_by_other_cluster(const struct http_result *result)
 {
     struct api_error e;
@@ -252,7 +254,8 @@ void link_look_up(struct slice urls)
         http_client_look_up(link_url_at(urls, i, url), false);
 }
 
-/* The port stays the same, even if it was implied by the scheme. */
+/* Changes the URL's scheme to https. The port stays the same, even if it was implied by the
+ * scheme. */
 static void use_tls(char url[LIMIT_URL_BYTES + 1])
 {
     char secure[LIMIT_URL_BYTES + 1];

@@ -112,7 +112,8 @@ bool link_error_decode(const struct http_result *result, struct api_error *e);
 uint32_t link_url_count(struct slice urls); /* at least 1 */
 /* Copies the URL at `position`, which wraps around, and returns `out`. */
 const char *link_url_at(struct slice urls, uint32_t position, char out[LIMIT_URL_BYTES + 1]);
-/* Resolves their host names in advance, so that an election here or there needs no resolver. */
+/* Resolves the host names of `urls` in advance, so that an election in either cluster needs no
+ * resolver. */
 void link_look_up(struct slice urls);
 /* Appends the URLs to the empty buffer `out`, each with the scheme https. */
 int link_urls_with_tls(struct slice urls, struct buf *out);

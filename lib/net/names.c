@@ -13,7 +13,9 @@
 enum {
     ENTRIES_MAX = 4 * NAMES_LOOKUPS_MAX,
     ANSWER_BYTES = 16 << 10,
-    RELIED_US = 900000000,      /* longer than a connection between members lasts */
+    /* How long an answer counts as relied on. This is longer than a connection between members
+     * lasts. */
+    RELIED_US = 900000000,
     IDLE_REFRESH_US = 60000000, /* for the answers that nothing depends on */
 };
 
@@ -31,13 +33,14 @@ struct entry {
 
 static struct {
     pthread_mutex_t mutex;
+    /* The list is initialised with its first entry, so that the whole cache starts as zeros. */
     TAILQ_HEAD(, entry)
-    entries; /* initialised with the first, so that all of this starts as zero */
+    entries;
     unsigned count, running;
     uint64_t version;
 } cache = {.mutex = PTHREAD_MUTEX_INITIALIZER};
 
-/* The watchers read the cache, so this mutex is taken first. */
+/* The registered watchers. They read the cache, so this mutex is taken before the cache's. */
 static struct {
     pthread_mutex_t mutex;
     LIST_HEAD(, names_watcher) list;
@@ -57,7 +60,8 @@ static void unlock_all(void)
     pthread_mutex_unlock(&watchers.mutex);
 }
 
-/* A child has none of the threads that look up names or wait for them. */
+/* Forgets the running lookups and the watchers in the child of a fork, which has none of the
+ * threads that look up names or wait for them. */
 static void forget_threads(void)
 {
     for (struct entry *e = TAILQ_FIRST(&cache.entries); e; e = TAILQ_NEXT(e, link)) {
@@ -139,7 +143,8 @@ static void make_room(void)
         forget(least);
 }
 
-/* It releases the mutex while it allocates. */
+/* Returns the entry for `name`, and adds one if there is none. The mutex is released during the
+ * allocation. */
 static struct entry *find_or_add(struct name name)
 {
     struct entry *known = find(name);

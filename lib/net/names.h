@@ -41,7 +41,8 @@ struct names_answer names_get(struct name name);
 void names_try_next(struct name name, uint64_t version);
 /* Like names_get, but in the resolver's order and without allocating: writes as many whole items as fit. Returns when the running lookup began, or 0. */
 uint64_t names_copy(struct name name, char *items, size_t size);
-uint64_t names_version(void); /* it grows with each change of an answer or of its order */
+/* Returns a number that grows with each change of an answer or of its order. */
+uint64_t names_version(void);
 
 /* Starts a lookup, unless the last one began less than `gap_us` ago. Returns whether one is running. */
 bool names_look_up(struct name name, uint64_t gap_us);
@@ -53,7 +54,8 @@ void names_refresh(void);
 bool names_trouble(struct err *what);
 
 struct names_watcher {
-    /* It runs on any thread, but never beside itself, and returns whether it wants further calls. */
+    /* Called when answers may have changed, on any thread, but never concurrently with itself.
+     * Returns whether it wants further calls. */
     bool (*changed)(void *argument);
     void *argument;
     bool is_listed;

@@ -11,11 +11,11 @@
     "the connections that this node has left are kept for short requests; try again later, or "    \
     "use another member"
 
-/* Each kind may occupy more connections than the one before it. */
+/* The kinds of lasting calls. Each kind may occupy more connections than the one before it. */
 enum occupant {
     OCCUPANT_WATCH,
     OCCUPANT_WAIT,     /* a request for a lock, or a stream that ends by itself */
-    OCCUPANT_RENEWALS, /* a stream of them */
+    OCCUPANT_RENEWALS, /* a stream of renewals of leases */
 };
 
 /* Returns the number of occupied connections from which such a call may not occupy another. */

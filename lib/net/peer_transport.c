@@ -32,8 +32,9 @@ enum {
     /* The core repeats a request for a read index at each heartbeat interval. On a full link, more would only add to its queue. */
     READ_INDEXES_MAX = 4,
     HANDSHAKE_DELAYS = 2, /* a handshake passes a queue several times */
-    FIRST_PACKETS_US =
-        500000, /* the small ones of an append pass even a link that drops the rest */
+    /* The time for the first packets of an append, which are small and pass even a link that drops
+     * the rest. */
+    FIRST_PACKETS_US = 500000,
 };
 
 static const char message_path[] = "/raft/message", hello_path[] = "/raft/hello",

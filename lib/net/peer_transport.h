@@ -26,7 +26,8 @@
 #define PEER_ARRIVING_HEADER "RaftKV-Arriving"
 /* In a heartbeat, this has the milliseconds by which the next one may be late. It is absent unless the link has a long queue. */
 #define PEER_DELAY_HEADER "RaftKV-Delay"
-/* In the reply to an append, this has the milliseconds since all of it arrived. It is absent if they are fewer than one. */
+/* In the reply to an append, this header has the milliseconds since the whole append arrived. It is
+ * absent if they are fewer than one. */
 #define PEER_HELD_HEADER "RaftKV-Held"
 /* In each request, this names the run of its sender; see lib/policy/copy_table.h. */
 #define PEER_RUN_HEADER "RaftKV-Run"
@@ -65,7 +66,7 @@ uint32_t peer_transport_delay_ms(struct peer_transport *t, raft_id peer);
 void peer_transport_free(struct peer_transport *t);
 void peer_transport_identity(struct peer_transport *t, struct digest cluster, raft_id self);
 void peer_transport_set_run(struct peer_transport *t, uint64_t run);
-const char *peer_transport_run(const struct peer_transport *t); /* as in that header */
+const char *peer_transport_run(const struct peer_transport *t); /* as in PEER_RUN_HEADER */
 /* Sets the name in the User-Agent header of each request: "raftkv-node/0.1.0 (NAME)". Nodes
  * ignore it. It is meant for tools that capture or disrupt the traffic between nodes. */
 void peer_transport_name(struct peer_transport *t, const char *name);
@@ -107,8 +108,8 @@ void peer_transport_send(struct peer_transport *t, const struct peer_message *m)
 /* Reports a request as failed, without sending it. */
 void peer_transport_withhold(struct peer_transport *t, const struct peer_message *m);
 uint64_t peer_transport_bytes_sent(const struct peer_transport *t);
-struct http_traffic peer_transport_traffic(
-    const struct peer_transport *t); /* of all its HTTP clients */
+/* Returns the traffic of all of the transport's HTTP clients. */
+struct http_traffic peer_transport_traffic(const struct peer_transport *t);
 uint64_t peer_transport_failures(struct peer_transport *t,
                                  raft_id peer); /* messages without a reply */
 /* Returns the HTTP client for forwarded requests and snapshots. */

@@ -61,7 +61,8 @@ struct slice resolver_next_item(const char **list)
     return item;
 }
 
-/* An item that does not fit is left out, and so is one that would be read as two. */
+/* Appends an item to the list. An item is left out if it does not fit, or if it has a comma and so
+ * would be read as two. */
 static void add_item(struct buf *answer, struct slice item)
 {
     if (item.len > 0 && !memchr(item.data, ',', item.len))
@@ -138,7 +139,8 @@ struct survey {
     bool failed, found; /* a query has had no response; one has had an address */
 };
 
-/* res_search reports the outcome for the bare name even if a search domain has failed, so each is asked separately. */
+/* Queries the host in each search domain, and then as a bare name. Each is asked separately,
+ * because res_search reports the outcome for the bare name even if a search domain has failed. */
 static struct survey ask_domains(res_state state, const char *host, int type)
 {
     uint8_t message[MESSAGE_BYTES];
@@ -157,7 +159,8 @@ static struct survey ask_domains(res_state state, const char *host, int type)
     return s;
 }
 
-/* The C library keeps a server's address in the second array if it is one of IPv6. */
+/* Makes one of the configured name servers the first. The C library keeps a server's address in the
+ * second array if it is one of IPv6. */
 static void put_server_first(res_state state, int server)
 {
     struct sockaddr_in6 *first = state->_u._ext.nsaddrs[0];
@@ -166,7 +169,8 @@ static void put_server_first(res_state state, int server)
     state->_u._ext.nsaddrs[server] = first;
 }
 
-/* Asks one of the configured servers, once. One that does not exist finds nothing. */
+/* Asks one of the configured name servers, once. If there is no server with that number, nothing is
+ * found. */
 static struct survey ask_server(int server, const char *host, int type)
 {
     struct __res_state state = {};
@@ -184,7 +188,8 @@ static struct survey ask_server(int server, const char *host, int type)
     return s;
 }
 
-/* A fallback server may not know the cluster's zone, so each server must deny the name. */
+/* Returns whether every name server denies that the host has such an address. One denial is not
+ * enough, because a fallback server may not know the cluster's zone. */
 static bool all_servers_deny(const char *host, int type)
 {
     struct survey s = {};
@@ -193,8 +198,9 @@ static bool all_servers_deny(const char *host, int type)
     return !s.failed && !s.found;
 }
 
-/* A fallback server may have other addresses for the name, and so has a wildcard in a later search domain. If no server
- * has any, the answer is from another source, such as the file of hosts. */
+/* Returns whether the first server has failed while some query has found an address. A fallback
+ * server may have other addresses for the name, and so may a wildcard in a later search domain. If
+ * no server has any, the answer is from another source, such as the hosts file. */
 static bool may_be_fallback(const char *host, int type)
 {
     struct survey s = ask_server(0, host, type);
@@ -224,7 +230,8 @@ static bool confirm_type(const char *host, int type, const char *last, const cha
     return false;
 }
 
-/* Puts the former addresses that are in doubt before the new ones, at which a stranger may accept connections. */
+/* Builds the answer from `found` and `last`, and returns whether it is definite. Former addresses
+ * that are in doubt come before the new ones, at which a stranger may accept connections. */
 static bool confirm(const char *host, const char *last, const char *found, struct buf *answer)
 {
     const bool has_ipv4 = confirm_type(host, ns_t_a, last, found, answer);
@@ -272,7 +279,8 @@ static socklen_t parse_address(const char *text, uint8_t out[16])
     return 16;
 }
 
-/* With `answer` NULL, this only finds out whether a name server responds. */
+/* Adds the PTR records of the address to `answer`, and returns whether a name server has responded.
+ * `answer` may be NULL. */
 static bool find_pointers(const char *address, struct buf *answer)
 {
     uint8_t a[16] = {}, message[MESSAGE_BYTES];

@@ -34,8 +34,8 @@ struct shared_port;
 int shared_port_new(struct loop *l, const struct shared_port_options *options,
                     struct shared_port **out, struct err *err);
 void shared_port_release(struct shared_port *p);
-unsigned shared_port_undecided(
-    const struct shared_port *p); /* connections that no server has yet */
+/* Returns the number of connections that no server has yet. */
+unsigned shared_port_undecided(const struct shared_port *p);
 /* Stops listening, and closes those connections. `p` may be NULL. */
 void shared_port_free(struct shared_port *p);
 /* Returns the connections of both servers that cannot give way to a new one. `p` may be NULL. */

@@ -52,7 +52,8 @@ struct transfer_sample transfer_sample_of(int fd)
         .sending = info.tcpi_unacked > 0 || info.tcpi_notsent_bytes > 0};
 }
 
-/* Any limit makes Linux pace a connection, and this one is never reached. Without it, the transfer is only slower. */
+/* Any limit on the rate makes Linux pace a connection, and the one that is set here is never
+ * reached. If it cannot be set, the transfer is only slower. */
 void transfer_pace_if_distant(int fd)
 {
     struct tcp_info info = {.tcpi_state = 0};

@@ -5,7 +5,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* etcd joins the host and the path, so unix://localhost:2379 is a file in the working directory. */
+/* Parses the rest of a Unix socket's URL. etcd joins the host and the path, so
+ * unix://localhost:2379 is a file in the working directory. */
 static bool parse_socket(const char *rest, struct url_etcd *out)
 {
     size_t len = 0;
@@ -57,7 +58,8 @@ bool url_etcd_same_service(const char *one, const char *other)
            a.tls == b.tls && a.port == b.port;
 }
 
-/* As in etcd, a name stands for its first IPv4 address if it has one. */
+/* Resolves the URL's host to a numeric address. As in etcd, a name stands for its first IPv4
+ * address if it has one. */
 static bool resolve(const char *url, char out[NI_MAXHOST])
 {
     char host[LIMIT_URL_BYTES + 1];

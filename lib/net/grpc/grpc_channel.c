@@ -53,7 +53,8 @@ static ssize_t read_request(nghttp2_session *, int32_t, uint8_t *to, size_t room
     return (ssize_t)len;
 }
 
-/* nghttp2 ends both the name and the value with a NUL. */
+/* Notes the status and the message of a reply. nghttp2 ends both the name and the value with a
+ * NUL. */
 static int got_header(nghttp2_session *session, const nghttp2_frame *frame, const uint8_t *name,
                       size_t, const uint8_t *value, size_t value_len, uint8_t, void *channel)
 {

@@ -397,7 +397,8 @@ void grpc_cut(struct grpc_call *call, enum grpc_status status, const char *messa
     ((struct grpc_stream *)call)->cut = true;
 }
 
-/* Clients take this code for a failure of the server, and open a new stream. */
+/* Resets the stream with INTERNAL_ERROR. Clients take that code for a failure of the server, and
+ * open a new stream. */
 void grpc_abort(struct grpc_call *call)
 {
     struct grpc_stream *s = (struct grpc_stream *)call;

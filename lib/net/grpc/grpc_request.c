@@ -24,7 +24,8 @@ uint32_t grpc_prefix_length(const uint8_t *prefix)
     return ntohl(len);
 }
 
-/* This is the wording of gRPC's Go library, which some clients of etcd look for. */
+/* Describes a message that is too large, in the wording of gRPC's Go library, which some clients of
+ * etcd look for. */
 const char *grpc_too_large(const struct grpc_stream *s, const uint8_t *prefix,
                            char out[TOO_LARGE_BYTES])
 {
@@ -150,7 +151,7 @@ static void keep_credentials(struct grpc_stream *s, char **kept, struct slice va
         *kept = mem_strdup((const char *)value.data);
 }
 
-/* nghttp2 ends both the name and the value with a NUL. */
+/* Handles one header of a request. nghttp2 ends both the name and the value with a NUL. */
 static int on_header(nghttp2_session *session, const nghttp2_frame *frame, const uint8_t *name,
                      size_t name_len, const uint8_t *value, size_t value_len, uint8_t, void *)
 {
@@ -232,7 +233,8 @@ static void gather(struct grpc_stream *s, struct slice bytes)
         grpc_refuse(s, GRPC_UNAVAILABLE, intake_too_much);
 }
 
-/* The connection's window is always renewed, so that a held call does not hold up the others. */
+/* Handles a piece of a request's body. The connection's window is always renewed, so that a held
+ * call does not hold up the others. */
 static int on_data(nghttp2_session *session, uint8_t, int32_t id, const uint8_t *data, size_t len,
                    void *)
 {
@@ -311,7 +313,8 @@ static void request_ended(struct grpc_stream *s)
         grpc_hand_over(s);
 }
 
-/* With any other code than NO_ERROR, grpc-js would end the calls that are still open. */
+/* Sends GOAWAY. With any other code than NO_ERROR, grpc-js would end the calls that are still
+ * open. */
 void grpc_leave(struct grpc_connection *c)
 {
     if (c->leaving)

@@ -311,7 +311,8 @@ bool grpc_server_evict(struct grpc_server *s)
     return true;
 }
 
-/* A rejected connection is closed before any call is executed, so its client can try another node. */
+/* Takes a new connection, or rejects it. A rejected connection is closed before any call is
+ * executed, so its client can try another node. */
 static void on_accepted(void *server, int fd, struct port *)
 {
     struct grpc_server *s = server;

@@ -8,7 +8,8 @@
 #include "lib/base/mem.h"
 #include "lib/net/url.h"
 
-/* The caller reads only when it wants more, so TCP bounds what waits for it. */
+/* The flow control window can be large: the caller reads only when it wants more, so TCP bounds the
+ * data that waits for it. */
 enum { WINDOW_BYTES = 32 << 20, PSEUDO_HEADERS = 4 };
 
 struct h2_client {
@@ -39,7 +40,8 @@ static int on_data(nghttp2_session *, uint8_t, int32_t stream, const uint8_t *da
                : NGHTTP2_ERR_CALLBACK_FAILURE;
 }
 
-/* A server may end its reply before it has the whole request. */
+/* Completes the request at the end of its reply, and stops sending the body. A server may end its
+ * reply before it has the whole request. */
 static int on_frame(nghttp2_session *, const nghttp2_frame *frame, void *client)
 {
     struct h2_client *h = client;
@@ -108,7 +110,8 @@ bool h2_client_takes_requests(struct h2_client *h)
     return !h->is_broken && h->unsent.len == 0 && nghttp2_session_check_request_allowed(h->session);
 }
 
-/* nghttp2 copies both texts, and puts the name into lower case. */
+/* Returns a header field that borrows its name and value. nghttp2 copies both texts, and puts the
+ * name into lower case. */
 static nghttp2_nv field(struct slice name, struct slice value)
 {
     const union {

@@ -6,7 +6,7 @@
 
 enum { H2_CLIENT_HEADERS_MAX = 16 };
 
-/* The callbacks run inside nghttp2, and must return to it. */
+/* Receives the parts of a reply. The callbacks run inside nghttp2, and must return to it. */
 struct h2_receiver {
     void *self;
     void (*header)(void *self, const char *name, const char *value); /* also :status and trailers */

@@ -31,8 +31,8 @@ struct direct {
     int fd;
     bool is_added; /* to the multi handle */
     bool awaits_reply;
-    bool
-        may_be_stale; /* the connection has carried an earlier call, and nothing has arrived since */
+    /* The connection has carried an earlier call, and nothing has arrived since. */
+    bool may_be_stale;
     bool is_reusable;
     bool is_tls, begins_small;
     uint64_t connected_us, used_us, began_us, quick_until_us;
@@ -183,7 +183,8 @@ static void end(struct http_pending *call, CURLcode code, const char *detail)
     call_ended(call, code);
 }
 
-/* The server may have closed an idle connection just as the request left. */
+/* Ends the call after the loss of its connection, or repeats it if it is idempotent. The server may
+ * have closed an idle connection just as the request left. */
 static void lose_connection(struct http_pending *call, CURLcode code)
 {
     struct direct *d = call->direct;

@@ -49,8 +49,8 @@ static void tell_addresses(struct http_pending *call, const char *host, const ch
 
 enum readiness { NAME_KNOWN, NAME_PENDING, NAME_UNKNOWN };
 
-/* Gives the handle its host's addresses after each lookup. They serve even if the name has been withdrawn, because every
- * reply names its sender. */
+/* Gives the handle its host's addresses after each lookup. The addresses are used even if the name
+ * has been withdrawn, because every reply names its sender. */
 static enum readiness update_addresses(struct http_pending *call)
 {
     char host[LIMIT_URL_BYTES + 1];

@@ -230,7 +230,8 @@ bool curl_setup_is_current(uint64_t connected_us)
                             clock_now_us() - connected_us < TLS_CONNECTION_S * UINT64_C(1000000));
 }
 
-/* These versions report the transfer's own socket in the callback, where earlier ones report that of the previous transfer. */
+/* The versions that skip the check report the transfer's own socket in the callback, whereas
+ * earlier ones report that of the previous transfer. */
 bool curl_setup_drop_closed(CURL *easy)
 {
     const unsigned version = curl_version_info(CURLVERSION_NOW)->version_num;

@@ -1,4 +1,4 @@
-/* Tells the clients of RaftKV's own from other programs. */
+/* Distinguishes RaftKV's own clients from other programs. */
 #ifndef RAFTKV_NET_HTTP_HTTP_AGENT_H
 #define RAFTKV_NET_HTTP_HTTP_AGENT_H
 

@@ -49,7 +49,7 @@ static void on_timer(void *client)
 
 /* ---- one call ---- */
 
-/* libcurl's internal handles have no call. */
+/* Returns the call of a handle, or NULL. libcurl's internal handles have no call. */
 static struct http_pending *call_of(CURL *easy)
 {
     char *call = nullptr;

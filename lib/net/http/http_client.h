@@ -103,10 +103,10 @@ void http_client_until(struct http_pending *call, uint64_t until_us);
  * whether more of the request has been delivered while some is left. The second lets it be silent until that time. */
 bool http_client_delivers(struct http_pending *call, uint64_t *deadline_us);
 void http_client_prolong(struct http_pending *call, uint64_t until_us);
-size_t http_client_received(
-    const struct http_pending *call); /* the bytes of the reply's body so far */
-uint64_t http_client_round_trip_us(
-    const struct http_pending *call);                   /* as the kernel measures it, or 0 */
+/* Returns the bytes of the reply's body so far. */
+size_t http_client_received(const struct http_pending *call);
+/* Returns the round trip of the call's connection as the kernel measures it, or 0. */
+uint64_t http_client_round_trip_us(const struct http_pending *call);
 bool http_client_sent(const struct http_pending *call); /* part of it may have been sent */
 /* Keeps the addresses of the URL's host name known, for all clients of this process. A later call
  * then does not depend on the resolver, which may be unresponsive by that time. For `relies`, see

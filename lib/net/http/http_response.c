@@ -96,7 +96,8 @@ static char *put_header(char *at, const char *name, const char *value)
     return mempcpy(mempcpy(at, value, len), "\r\n", 2);
 }
 
-/* The names of days and months are English, because a server never sets a locale. */
+/* Returns the line of the Date header. The names of days and months are English, because a server
+ * never sets a locale. */
 static const char *date_line(struct http_server *s)
 {
     struct tm parts;

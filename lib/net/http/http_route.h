@@ -54,7 +54,8 @@ struct http_routes {
     /* Only for routes with BODY_PEER: a part of a large append has arrived, or a body was too large. */
     void (*part)(void *self, uint64_t began_us);
     void (*too_large)(void *self, const char *why);
-    /* May be NULL. The TLS rules refuse a request for one of the routes, and this may amend the refusal. */
+    /* Called when the TLS rules refuse a request for one of the routes, so that it can amend the
+     * refusal. May be NULL. */
     void (*refused)(void *self, struct http_request *r, struct api_error *e, struct reply *reply);
 };
 
@@ -62,9 +63,9 @@ struct http_routes {
  * returned unchanged, so that it matches no member and can be quoted in the error. */
 struct slice route_member(struct slice argument, char decoded[LIMIT_NAME_BYTES + 1]);
 
-/* Writes the value of RaftKV-User, by which a forwarded request names its sender, and returns `out`.
- * Returns NULL if the sender is anonymous. */
 enum { ROUTE_USER_BYTES = 2 * DECIMAL_BYTES };
+/* Writes the value of RaftKV-User, by which a forwarded request names its sender, and returns
+ * `out`. Returns NULL if the sender is anonymous. */
 const char *route_user(struct identity who, char out[ROUTE_USER_BYTES]);
 
 /* ---- replies ---- */

@@ -5,7 +5,8 @@
 #include "lib/base/mem.h"
 #include "lib/net/http/server_internal.h"
 
-/* A connection that becomes ready meanwhile waits for the next iteration. */
+/* Resumes the connections that are ready. A connection that becomes ready meanwhile waits for the
+ * next iteration. */
 static void turn_begins(void *server)
 {
     struct http_server *s = server;
@@ -13,7 +14,8 @@ static void turn_begins(void *server)
     struct http_connection *c;
     TAILQ_FOREACH(c, &s->ready, ready_link)
     count++;
-    s->decoding = (struct decode_budget){}; /* those that have waited come first in the new turn */
+    /* Each loop iteration has a new budget, which the requests that have waited use first. */
+    s->decoding = (struct decode_budget){};
     for (; count > 0 && (c = TAILQ_FIRST(&s->ready)) != nullptr; count--) {
         struct connection *connection = c->connection; /* it is not freed within this stage */
         uint64_t began_us = clock_now_us();
@@ -31,7 +33,8 @@ static void turn_ends(void *server)
     s->decoding = (struct decode_budget){};
 }
 
-/* A TLS client could not read the refusal, so a server that may have some sends none. */
+/* Refuses a connection with the status 429. A TLS client could not read the refusal, so a server
+ * that may have some sends none. */
 static void refuse_socket(void *server, int fd)
 {
     struct http_server *s = server;

@@ -51,7 +51,8 @@ static int failed(const struct directory *d, const char *action, const char *fil
 
 /* ---- writing ---- */
 
-/* The directory is locked, so the name can be fixed, and the next command replaces what a crash has left. */
+/* Returns the name under which `file` is written before it is renamed. The directory is locked, so
+ * the name can be fixed, and the next command replaces what a crash has left. */
 static const char *temporary_name(const char *file, char out[FILE_BYTES])
 {
     snprintf(out, FILE_BYTES, ".%.*s.new", FILE_BYTES - (int)sizeof("..new"), file);
@@ -75,8 +76,9 @@ static bool write_part(int dir, const char *file, const struct certs_pair *pair,
     return fclose(out) == 0 && good;
 }
 
-/* Both files are complete before the first is renamed, so that a full disk leaves an old pair
- * intact, and a running node hardly ever sees a new key with an old certificate. */
+/* Writes a key and its certificate. Both files are complete before the first is renamed, so that a
+ * full disk leaves an old pair intact, and a running node hardly ever sees a new key with an old
+ * certificate. */
 static int write_files(const struct directory *d, const char *const files[PARTS],
                        const struct certs_pair *pair, bool replace, struct err *err)
 {
@@ -87,7 +89,8 @@ static int write_files(const struct directory *d, const char *const files[PARTS]
         if (code == 0 && !write_part(d->fd, temporary[part], pair, part))
             code = failed(d, "write", files[part], err);
     }
-    bool has_key = false; /* its certificate then stays, for complete_authority */
+    /* Once the key has its name, the temporary certificate stays for complete_authority. */
+    bool has_key = false;
     for (enum part part = 0; part < PARTS; part++) {
         if (code == 0 && !durable_rename(d->fd, temporary[part], files[part], replace))
             code = failed(d, "write", files[part], err);
@@ -148,7 +151,8 @@ static int create_authority(const struct directory *d, struct certs_pair *out, s
     return code ? code : write_pair(d, CERTS_AUTHORITY, out, false, err);
 }
 
-/* A command may have ended between the two renames of a new authority. */
+/* Gives the authority's certificate its final name, if a command has ended between the two renames
+ * of a new authority. */
 static int complete_authority(const struct directory *d, struct err *err)
 {
     char file[FILE_BYTES], temporary[FILE_BYTES];

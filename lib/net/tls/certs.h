@@ -28,8 +28,8 @@ enum {
 
 struct certs_subject {
     const char *name; /* the common name, and the name of the files */
-    const char
-        *hosts; /* a node's host names and IP addresses, separated by commas; NULL: a client */
+    /* A node's host names and IP addresses, separated by commas, or NULL for a client. */
+    const char *hosts;
 };
 
 struct certs_options {

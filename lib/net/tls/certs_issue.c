@@ -138,7 +138,8 @@ static bool add_to_subject(X509 *certificate, int nid, const char *value)
                                       (const unsigned char *)value, -1, -1, 0) == 1;
 }
 
-/* `issuer` may be `out`, which makes the certificate self-signed. `unit` may be NULL. */
+/* Makes a key and its certificate. `issuer` may be `out`, which makes the certificate self-signed.
+ * `unit` may be NULL. */
 static int make(const struct certs_pair *issuer, const char *unit, const char *name,
                 int64_t until_s, const struct extension *extensions, struct certs_pair *out,
                 struct err *err)
@@ -185,7 +186,8 @@ int certs_issue(const struct certs_pair *authority, const struct certs_subject *
 
 /* ---- the authority ---- */
 
-/* The name has a random part, so that messages can tell the authorities of two clusters apart. */
+/* The authority's name has a random part, so that messages can tell the authorities of two clusters
+ * apart. */
 int certs_authority_new(struct certs_pair *out, struct err *err)
 {
     static const struct extension extensions[] = {

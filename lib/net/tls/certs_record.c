@@ -77,7 +77,8 @@ void certs_hosts(const char *dir, const char *name, struct buf *out)
 
 /* ---- the revocation list ---- */
 
-/* A list that cannot be read is never replaced, because that would restore the rights of its certificates. */
+/* Reads the authority's revocation list, or sets `*out` to NULL if there is none. A list that
+ * cannot be read is never replaced, because that would restore the rights of its certificates. */
 static int read_list(const char *dir, const struct certs_pair *authority, X509_CRL **out,
                      struct err *err)
 {

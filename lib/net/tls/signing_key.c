@@ -40,7 +40,8 @@ static int read_file(const char *option, const char *path, struct key_file *out,
     return code;
 }
 
-/* The empty passphrase keeps OpenSSL from prompting for one. */
+/* Returns the private key in the file, or NULL. The empty passphrase keeps OpenSSL from prompting
+ * for one. */
 static EVP_PKEY *parse_private(const struct key_file *f)
 {
     BIO *in = BIO_new_mem_buf(f->data, (int)f->len);
@@ -49,7 +50,8 @@ static EVP_PKEY *parse_private(const struct key_file *f)
     return key;
 }
 
-/* As in etcd, a certificate may stand for its key. */
+/* Returns whether the file has the public half of `key`. As in etcd, a certificate may stand for
+ * its key. */
 static bool has_public_half(const struct key_file *f, const EVP_PKEY *key)
 {
     BIO *in = BIO_new_mem_buf(f->data, (int)f->len);

@@ -52,8 +52,8 @@ static const unsigned char *find_protocol(struct slice offered, struct slice wan
     return nullptr;
 }
 
-/* A client that offers only other protocols is refused, as RFC 7301 §3.2 requires. One that
- * offers HTTP/1.0 is served without a selection. */
+/* Selects the protocol for ALPN. A client that offers only other protocols is refused, as RFC 7301
+ * §3.2 requires. One that offers HTTP/1.0 is served without a selection. */
 static int select_protocol(SSL *ssl, const unsigned char **out, unsigned char *out_len,
                            const unsigned char *offered, unsigned len, void *)
 {
@@ -74,7 +74,8 @@ static int select_protocol(SSL *ssl, const unsigned char **out, unsigned char *o
     return SSL_TLSEXT_ERR_ALERT_FATAL;
 }
 
-/* The chain is judged by tls_peer_new. OpenSSL still checks that the client has the private key. */
+/* Accepts any chain during the handshake, because tls_peer_new judges it afterwards. OpenSSL still
+ * checks that the client has the private key. */
 static int judge_later(X509_STORE_CTX *, void *)
 {
     return 1;
@@ -202,7 +203,8 @@ static bool valid_now(const struct tls_set *set)
     return set->validity[TLS_CERT].from_s <= now_s && now_s < set->validity[TLS_CERT].until_s;
 }
 
-/* A certificate that works is not exchanged for one that has expired or is not valid yet. */
+/* Fails if a certificate that works would be exchanged for one that has expired or is not valid
+ * yet. */
 static int check_dates(const struct tls *t, const struct tls_set *old, const struct tls_set *fresh,
                        struct err *err)
 {

@@ -98,8 +98,8 @@ enum tls_verdict {
     TLS_INVALID,             /* for any other reason, such as a weak key */
 };
 
-/* Organizational units (OU) in subjects. Release 0.5.0 requires the second of a member only if its authority has
- * the first. */
+/* Organizational units (OU) in subjects. Release 0.5.0 requires TLS_MEMBER_UNIT of a member only if
+ * its authority has TLS_AUTHORITY_UNIT. */
 #define TLS_AUTHORITY_UNIT "raftkv-authority"
 #define TLS_MEMBER_UNIT    "raftkv-member"
 
@@ -118,7 +118,8 @@ const char *tls_member_subjects(const struct tls *t);
 enum tls_name_use {
     TLS_NAME_MEMBER,
     TLS_NAME_SERVER, /* this process may connect to it, but it gives no rights */
-    TLS_NAME_REMOVED, /* a member's certificate with it is refused, also as a client's and a server's */
+    /* A member's certificate with this name is refused, also as a client's and a server's. */
+    TLS_NAME_REMOVED,
 };
 
 /* A host name, an IP address, or a pattern in which a leading "*." stands for one label. */

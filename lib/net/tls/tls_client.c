@@ -38,7 +38,7 @@ static const char wrong_authority[] =
     "is not from a trusted authority; name the authority that issued it with --tls-ca";
 static const char not_yet_valid[] = "is not valid yet; check the clocks of both machines";
 
-/* Each text continues "the server's certificate". */
+/* The explanations of failed verifications. Each text continues "the server's certificate". */
 static const struct {
     long result;
     const char *text;
@@ -68,7 +68,7 @@ static const char plain_port[] =
     "or use an http:// address if its cluster has no TLS";
 static const char too_old[] = "the server supports neither TLS 1.2 nor TLS 1.3";
 
-/* Other failures are known only by OpenSSL's reason. */
+/* The explanations of the other failures, which are known only by OpenSSL's reason. */
 static const struct reason {
     const char *quoted;
     bool refusal; /* it concerns our certificate */

@@ -103,7 +103,8 @@ int tls_etcd_judge_extensions(const X509 *c, const ASN1_OBJECT **faulty)
     return X509_V_OK;
 }
 
-/* Only extendedKeyUsage counts, and neither keyUsage nor nsCertType. */
+/* Returns whether the certificate may be used for this X509_PURPOSE_*. Only extendedKeyUsage
+ * counts, and neither keyUsage nor nsCertType. */
 bool tls_etcd_permits(const X509 *c, int purpose)
 {
     const int wanted = purpose == X509_PURPOSE_SSL_SERVER ? NID_server_auth : NID_client_auth;
@@ -166,7 +167,8 @@ static int judge_key(const X509 *c, bool is_leaf)
     return X509_V_OK;
 }
 
-/* Go supports the algorithms that TLS has for its own signatures. */
+/* Returns an X509_V_* or TLS_V_* code for the algorithm of the certificate's signature. Go supports
+ * the algorithms that TLS has for its own signatures. */
 static int judge_signature_algorithm(X509 *c)
 {
     uint32_t flags;
@@ -190,8 +192,9 @@ static int judge_dates(const X509 *c)
 
 /* ---- an issuer ---- */
 
-/* `below` counts the issuers between this one and the leaf, including those that have its subject. A
- * trusted certificate of version 1 has no extensions, and is an authority all the same. */
+/* Returns an X509_V_* code that says whether `c` may issue certificates. `below` counts the issuers
+ * between this one and the leaf, including those that have its subject. A trusted certificate of
+ * version 1 has no extensions, and is an authority all the same. */
 static int judge_authority(const X509 *c, int below, bool trusted)
 {
     enum { KEY_CERT_SIGN_BIT = 5 };
@@ -234,7 +237,8 @@ static int judge_at(const struct search *s, int at)
     return result || tls_etcd_permits(c, s->purpose) ? result : X509_V_ERR_INVALID_PURPOSE;
 }
 
-/* Any policy will do, but an issuer may demand that the path has one. */
+/* Returns an X509_V_* code for the certificate policies of the path. Any policy will do, but an
+ * issuer may demand that the path has one. */
 static int judge_policies(STACK_OF(X509) * path)
 {
     STACK_OF(ASN1_OBJECT) *any = sk_ASN1_OBJECT_new_null();
@@ -270,7 +274,7 @@ static bool path_is_valid(const struct search *s)
 
 /* ---- the search ---- */
 
-/* X509_NAME_cmp would ignore case and the types of strings. */
+/* Compares the encodings of two names. X509_NAME_cmp would ignore case and the types of strings. */
 static bool same_name(const X509_NAME *a, const X509_NAME *b)
 {
     const unsigned char *a_der, *b_der;
@@ -286,7 +290,8 @@ static const ASN1_STRING *alternative_names(const X509 *c)
     return at < 0 ? nullptr : X509_EXTENSION_get_data(X509_get_ext(c, at));
 }
 
-/* A path has each holder once, even if that has several certificates. */
+/* Returns whether the path has a certificate with the issuer's subject, key and alternative names.
+ * A path has each holder once, even if the holder has several certificates. */
 static bool in_path(const struct search *s, const X509 *issuer)
 {
     const ASN1_STRING *names = alternative_names(issuer);
@@ -366,7 +371,8 @@ static bool is_host(const ASN1_STRING *name, size_t skip, const char *host)
            strncasecmp((const char *)ASN1_STRING_get0_data(name) + skip, host, len) == 0;
 }
 
-/* Unlike X509_check_host, this allows a wildcard before a single label, as in *.etcd, and underscores. */
+/* Returns whether the certificate is valid for `host`. Unlike X509_check_host, this allows a
+ * wildcard before a single label, as in *.etcd, and underscores. */
 bool tls_etcd_has_host(X509 *c, const char *host)
 {
     uint8_t address[sizeof(struct in6_addr)];

@@ -24,7 +24,8 @@ bool tls_etcd_knows_name(const GENERAL_NAME *name)
 
 /* ---- syntax ---- */
 
-/* The name must be of a known kind. OpenSSL adds a zero byte after it. */
+/* Returns the bytes of a name, which must be of a known kind. OpenSSL adds a zero byte after
+ * them. */
 static struct slice text_of(const GENERAL_NAME *name)
 {
     const ASN1_STRING *text = GENERAL_NAME_get0_value(name, nullptr);
@@ -69,7 +70,7 @@ struct mailbox {
     struct slice domain;
 };
 
-/* RFC 2821 §4.1.2, except that a backslash also escapes outside quotes. */
+/* Parses a mailbox as in RFC 2821 §4.1.2, except that a backslash also escapes outside quotes. */
 static bool parse_mailbox(struct slice text, struct mailbox *out)
 {
     const bool quoted = text.len > 0 && text.data[0] == '"';
@@ -173,7 +174,8 @@ static bool same_domain(struct slice a, struct slice b)
     return a.len == b.len && strncasecmp((const char *)a.data, (const char *)b.data, a.len) == 0;
 }
 
-/* A base includes its subdomains. With a leading dot, it has only those. */
+/* Returns whether `domain` lies within `base`. A base includes its subdomains, and with a leading
+ * dot it has only those. */
 static bool in_domain(struct slice domain, struct slice base)
 {
     const bool only_below = base.data[0] == '.';
@@ -237,7 +239,8 @@ static bool matches(const struct reduced *name, struct slice base)
 
 enum place { UNCONSTRAINED, OUTSIDE, INSIDE };
 
-/* Go ignores the minimum and the maximum of a subtree. */
+/* Returns whether the name is inside a subtree of its type, outside all of them, or unconstrained.
+ * Go ignores the minimum and the maximum of a subtree. */
 static enum place place_in(const STACK_OF(GENERAL_SUBTREE) * subtrees, const struct reduced *name,
                            int *comparisons)
 {
@@ -268,7 +271,8 @@ static int judge_name(const GENERAL_NAME *given, const NAME_CONSTRAINTS *c, int 
                                   : X509_V_OK;
 }
 
-/* Fails if the extension exists and cannot be decoded. */
+/* Returns the decoded extension, or NULL. Sets `*result` if the extension exists and cannot be
+ * decoded. */
 static void *decode(const X509 *c, int nid, int *result)
 {
     int critical;

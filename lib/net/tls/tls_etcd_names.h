@@ -4,7 +4,8 @@
 
 #include <openssl/x509v3.h>
 
-/* etcd ignores the other kinds of names, such as those of directories. */
+/* Returns whether etcd examines names of this kind. It ignores the others, such as directory
+ * names. */
 bool tls_etcd_knows_name(const GENERAL_NAME *name);
 bool tls_etcd_parses_names(const GENERAL_NAMES *names);
 bool tls_etcd_parses_constraints(const NAME_CONSTRAINTS *c);

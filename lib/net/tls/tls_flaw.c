@@ -39,7 +39,8 @@ const char *tls_flaw_text(int result)
     return text ? text : X509_verify_cert_error_string(result);
 }
 
-/* OpenSSL has one result for three extensions. */
+/* Returns the NID of the extension that forbids the use as a server or a client. OpenSSL has one
+ * result for all three such extensions. */
 static int against_purpose(X509 *c, bool for_server)
 {
     const uint32_t usages =

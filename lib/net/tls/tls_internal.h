@@ -53,10 +53,10 @@ struct tls {
      * mutex held, and let a peer check its verdicts without it. */
     atomic_uint authorities_version, names_version;
     _Atomic uint64_t reloaded_us, renamed_us;
-    struct buf
-        revocations_text; /* what `revoked` was parsed from; used only by the reloading thread */
-    bool revocations_suspected;    /* its last attempt has failed */
-    uint64_t own_chain_checked_us; /* when it last looked for this node in the lists */
+    /* The text from which `revoked` was parsed. Only the reloading thread uses it. */
+    struct buf revocations_text;
+    bool revocations_suspected;    /* the last attempt to load the lists has failed */
+    uint64_t own_chain_checked_us; /* when this node was last looked for in the lists */
     struct err suspected;          /* the failure of the last reload; used only by tls_reload */
 
     pthread_mutex_t mutex; /* protects the remaining fields, and is never held during I/O */

@@ -59,7 +59,8 @@ static void copy_hosts(struct tls_origin *o, X509 *certificate)
     GENERAL_NAMES_free(names);
 }
 
-/* As in etcd, a wildcard stands for any number of labels here. */
+/* Returns whether the pattern matches the name `item`. As in etcd, a wildcard stands for any number
+ * of labels here. */
 static bool covers(const char *pattern, struct slice item)
 {
     const bool wildcard = strncmp(pattern, "*.", 2) == 0;
@@ -98,7 +99,9 @@ static bool consult(struct tls_origin *o, struct name name, bool *pending)
     return exists;
 }
 
-/* PTR records count only if the system's resolver has a name for the address, because it may be set up without DNS. */
+/* Consults the addresses of the certificate's hosts, and the names of the peer's address. PTR
+ * records count only if the system's resolver has a name for the address, because it may be set up
+ * without DNS. */
 static void consult_all(struct tls_origin *o, bool *pending)
 {
     for (size_t i = 0; i < o->host_count; i++)

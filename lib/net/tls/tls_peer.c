@@ -15,7 +15,7 @@ struct tls_peer {
     STACK_OF(X509) * chain;   /* the other certificates that the peer has sent; may be NULL */
     int as_member, as_client; /* the X509_V_* results of verifying the chain */
     bool named;               /* the certificate has the name of a member */
-    bool removed;             /* it has that of a removed member instead */
+    bool removed;             /* it has the name of a removed member instead */
     unsigned authorities_version, names_version; /* what these results are based on */
     struct tls_finding member_finding, client_finding;
     int64_t until_s;           /* when the chain must be verified again */
@@ -203,7 +203,8 @@ static void judge_name(struct tls *t, struct tls_peer *p, bool as_server)
     ERR_clear_error();
 }
 
-/* X509_verify_cert checks the host by itself. */
+/* Returns whether the server's certificate has the wanted host, by etcd's rules. Only those rules
+ * need this, because X509_verify_cert checks the host by itself. */
 static bool has_wanted_host(X509_STORE_CTX *context)
 {
     X509_VERIFY_PARAM *wanted = X509_STORE_CTX_get0_param(context);

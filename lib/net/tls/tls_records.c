@@ -3,9 +3,10 @@
 
 #include <openssl/ssl.h>
 
-/* A record is counted before its content is known, so one more is allowed than the limit says. The
- * callback cannot fail the call. But once the peer counts as having shut down, OpenSSL stops at the
- * next record that the caller has not asked for, even if it is already buffered. */
+/* Counts the records that arrive, and stops the reading beyond the limit. A record is counted
+ * before its content is known, so one more is allowed than the limit says. The callback cannot fail
+ * the call. But once the peer counts as having shut down, OpenSSL stops at the next record that the
+ * caller has not asked for, even if it is already buffered. */
 static void count_record(int writing, int, int type, const void *, size_t, SSL *ssl, void *records)
 {
     struct tls_records *r = records;
@@ -16,7 +17,8 @@ static void count_record(int writing, int, int type, const void *, size_t, SSL *
     SSL_set_shutdown(ssl, SSL_get_shutdown(ssl) | SSL_RECEIVED_SHUTDOWN);
 }
 
-/* A handshake does ask for its fragments, so it is stopped at its next read from the socket. */
+/* Refuses a read from the socket once the limit is exceeded. A handshake does ask for its
+ * fragments, so it is stopped at its next read from the socket. */
 static long allow_read(BIO *socket, int operation, const char *, size_t, int, long, int result,
                        size_t *)
 {

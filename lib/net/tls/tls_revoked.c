@@ -27,14 +27,15 @@ static bool add_list(STACK_OF(X509_CRL) * lists, const uint8_t *der, long len)
     const uint8_t *at = der;
     X509_CRL *list = d2i_X509_CRL(nullptr, &at, len);
     const bool good = list && at == der + len && sk_X509_CRL_push(lists, list) > 0;
-    if (good) /* or the first handshake would have to */
+    if (good) /* sort now, or the first handshake would have to */
         sk_X509_REVOKED_sort(X509_CRL_get_REVOKED(list));
     else
         X509_CRL_free(list);
     return good;
 }
 
-/* Blocks of other kinds, such as the authority's certificate, are skipped. */
+/* Adds the revocation lists in a PEM text. Blocks of other kinds, such as the authority's
+ * certificate, are skipped. */
 static bool add_blocks(STACK_OF(X509_CRL) * lists, struct slice text)
 {
     BIO *in = BIO_new_mem_buf(text.data, (int)text.len);
@@ -91,7 +92,7 @@ static int read_bytes(const struct tls_rules *r, struct buf *out, struct err *er
     return code;
 }
 
-/* Open connections are judged again, and outgoing ones are replaced. */
+/* Puts new lists into use. Open connections are judged again, and outgoing ones are replaced. */
 static void install(struct tls *t, STACK_OF(X509_CRL) * lists, uint64_t hash)
 {
     pthread_mutex_lock(&t->mutex);
@@ -142,7 +143,8 @@ static int count_entries(const STACK_OF(X509_CRL) * lists)
     return count;
 }
 
-/* The others refuse such a node, and it would otherwise log only that. This checks each state of the files once. */
+/* Logs an error if this node's own chain is revoked, once for each state of the files. The other
+ * members refuse such a node, and it would otherwise log only their refusals. */
 static void check_own_chain(struct tls *t)
 {
     struct tls_finding found = {};

@@ -143,7 +143,8 @@ static bool ends_in_marker(const struct buf *text)
     return len > 0 && memcmp(text->data + start, "-----BEGIN", len) == 0;
 }
 
-/* The caller frees `out` even after an error. Blocks of other kinds, such as a key, are skipped. */
+/* Parses the certificates of a file. The caller frees `out` even after an error. Blocks of other
+ * kinds, such as a key, are skipped. */
 static int parse_certificates(const struct tls *t, struct tls_set *set, enum tls_file file,
                               STACK_OF(X509) * *out, struct err *err)
 {
@@ -172,7 +173,8 @@ static int parse_certificates(const struct tls *t, struct tls_set *set, enum tls
     return 0;
 }
 
-/* Every certificate of the file is trusted, even one that another authority has issued. */
+/* Builds the store of authorities for a file. Every certificate of the file is trusted, even one
+ * that another authority has issued. */
 static int parse_authorities(const struct tls *t, struct tls_set *set, enum tls_file file,
                              struct err *err)
 {
@@ -216,8 +218,9 @@ static int parse_key(const struct tls *t, struct tls_set *set, struct err *err)
     return 0;
 }
 
-/* A node with a certificate that its own authorities reject would be rejected by all members. Dates
- * are ignored, so that a wrong clock does not keep a node from starting. */
+/* Checks that a node can use its own certificate. A node with a certificate that its own
+ * authorities reject would be rejected by all members. Dates are ignored, so that a wrong clock
+ * does not keep a node from starting. */
 static int check_serves(struct tls *t, const struct tls_set *set, struct err *err)
 {
     struct tls_finding found = {};

@@ -55,7 +55,8 @@ int tls_subject_check_list(const char *list, struct err *err)
     return 0;
 }
 
-/* A subject with several common names has none, as for a user. */
+/* Returns whether the certificate's subject has the attribute. A subject with several common names
+ * has none, as for a user. */
 static bool has_attribute(const X509 *certificate, struct attribute wanted)
 {
     const X509_NAME *subject = X509_get_subject_name(certificate);
