@@ -95,7 +95,8 @@ static void cache_put(struct server *s, const struct kv_read *r)
 
 /* ---- the result ---- */
 
-/* A missing key is reported at the index of the read, because it may exist by now. */
+/* Answers a read that has been evaluated. A missing key is reported at the index of the read,
+ * because it may exist by now. */
 static void respond(struct server *s, struct kv_read *r)
 {
     static const struct api_error absent = {.code = ERR_NOT_FOUND, .message = "no such key"};

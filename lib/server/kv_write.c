@@ -119,7 +119,8 @@ bool kv_write_may_repeat(const struct kv_write *w, const struct api_error *e)
     return true;
 }
 
-/* In a sharded store, the node that has the client waits for a move. */
+/* In a sharded store, ERR_MOVING does not defer the write here, because the node that has the
+ * client waits for the move. */
 void kv_write_failed(struct server *s, const struct kv_write *w, const struct api_error *e)
 {
     const bool passes = e->code == ERR_NO_LEADER || e->code == ERR_OVERLOADED ||
@@ -145,7 +146,8 @@ static void advise_on_delete(const struct delete_cost *cost, struct replica_answ
     log_warn("delete refused", "what=\"%s\"", a->message);
 }
 
-/* The write waits if the members can free the space by themselves, or if another member with more of it takes over. */
+/* Handles a write that has been refused for lack of disk space. The write waits if the members can
+ * free the space by themselves, or if another member with more of it takes over. */
 static void fail_for_space(struct server *s, const struct kv_write *w, struct replica_answer *a)
 {
     struct replica *replica = member_replica(s->member);
@@ -209,14 +211,17 @@ static void refuse(struct server *s, const struct kv_write *w, struct write_verd
 
 /* ---- proposing ---- */
 
-/* A promotion ends all sessions. A switch, a move or an adoption brings keys from a cluster whose age is not known here. */
+/* Returns whether the state may have keys that were written in another cluster. A promotion ends
+ * all sessions. A switch, a move or an adoption brings keys from a cluster whose age is not known
+ * here. */
 static bool has_foreign_keys(const struct state_header *h)
 {
     return h->imported_sessions_version > 0 || h->shard_revision > 0 || h->ended_shard_revision > 0;
 }
 
-/* No session expires while the cluster time is below the TTL. A table that has evicted one stays full until then, and its
- * other half is the margin for the entries that are not applied yet. */
+/* Returns whether the state machine may have forgotten any session. No session expires while the
+ * cluster time is below the TTL. A table that has evicted one stays full until then, and its other
+ * half is the margin for the entries that are not applied yet. */
 static bool may_have_forgotten_sessions(const struct server *s)
 {
     struct machine *machine = member_machine(s->member);
@@ -228,7 +233,8 @@ static bool may_have_forgotten_sessions(const struct server *s)
                state_options_default.session_ttl_ms;
 }
 
-/* Repeating these does no harm, and no single `since` suits all the shards through which they may pass. */
+/* Returns whether the command renews or revokes a lease. Repeating such a command does no harm, and
+ * no single `since` suits all the shards through which it may pass. */
 static bool renews_or_revokes(const struct command *c)
 {
     struct slice steps = c->steps;
@@ -239,9 +245,10 @@ static bool renews_or_revokes(const struct command *c)
     return false;
 }
 
-/* A first write without `since` may be the retry of one that was sent at any time, so it gets the lowest version. The
- * state machine then answers it from its session, or refuses it if it has forgotten any. In etcd's API, only a node makes
- * sessions, each of which ends with its call. */
+/* Adjusts the `since` of a command. A first write without `since` may be the retry of one that was
+ * sent at any time, so it gets the lowest version. The state machine then answers it from its
+ * session, or refuses it if it has forgotten any. In etcd's API, only a node makes sessions, each
+ * of which ends with its call. */
 static void assume_since(const struct server *s, const struct api_request *q, struct command *c)
 {
     if (c->seq == 1 && !c->has_since && !q->etcd_limits && !renews_or_revokes(c))

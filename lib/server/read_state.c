@@ -100,7 +100,8 @@ static int page_row(void *read, const struct row *row)
     return 0;
 }
 
-/* A folder may reach across the border of a shard. The next page then begins after it, so that it appears once. */
+/* Encodes the cursor of the next page, if there is one. A folder may reach across the border of a
+ * shard. The next page then begins after it, so that it appears once. */
 static int encode_cursor(const struct kv_read *r, bool more, struct buf *out)
 {
     const struct scan *scan = r->query;
@@ -224,7 +225,8 @@ static int count_row(void *read, const struct row *row)
     return 0;
 }
 
-/* The borders of a shard cut the range, so a shard visits every key. It neither uses nor leaves a tally. */
+/* Counts the keys of a range. The borders of a shard cut the range, so a shard visits every key. It
+ * neither uses nor leaves a tally. */
 int read_count(struct kv_read *r, struct state *state, struct err *err)
 {
     struct scan *scan = r->query;
@@ -278,8 +280,9 @@ static int refuse_lost(const struct kv_read *r, struct state *state, struct err 
     return code;
 }
 
-/* Results queue up while the event loop is busy, so one that does not fit must not wait for its refusal there. The
- * kinds that any role serves are those of other clusters and of the node itself. */
+/* Drops a result for which memory is lacking, and then fails. Results queue up while the event loop
+ * is busy, so one that does not fit must not wait for its refusal there. The kinds that any role
+ * serves are those of other clusters and of the node itself. */
 static int keep_result(struct kv_read *r, struct err *err)
 {
     if (r->rest != READ_DONE || r->kind->any_role || budget_allows_message(r->body.len, 0))

@@ -109,7 +109,7 @@ static int mirror_cause(const struct api_mirror *mirror)
     return mirror->cause != CAUSE_NONE ? mirror->cause : CAUSE_MIRROR_STALLED;
 }
 
-/* `mirror` is NULL if there is none. */
+/* Completes the health report, and ends the call. `mirror` is NULL if there is none. */
 static void finish_health(struct server *s, struct api_call *call, const struct api_mirror *mirror)
 {
     const int cause = shard_cause(s);
@@ -214,7 +214,8 @@ struct ready_watch {
     enum api_choice delivered;
 };
 
-/* An event that the client is too slow to take is offered again at the next poll. */
+/* Sends the readiness to a watching client if it has changed. An event that the client is too slow
+ * to take is offered again at the next poll. */
 static void deliver(const struct server *s, struct ready_watch *w, struct api_readiness readiness)
 {
     readiness.ready &= !w->call->request.primary || server_primary(s, nullptr);

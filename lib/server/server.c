@@ -17,7 +17,8 @@
 
 /* ---- the end of a call ---- */
 
-/* A forwarded write is counted only on the node that received it from the client. */
+/* Returns the meters that count the request, or NULL. A forwarded write is counted only on the node
+ * that received it from the client. */
 static struct operation_meters *client_meters(const struct server *s, const struct api_request *q)
 {
     bool forwarded =
@@ -389,7 +390,8 @@ static void applied(void *server, const struct replica_applied_entry *results, s
     watches_applied(s->watches);
 }
 
-/* Between the changes of users and roles, only logins are evicted. */
+/* Updates the logins, and checks the rights of watches. While the version of the users and roles
+ * stays the same, the only changes are evictions of logins. */
 static void rights_changed(void *server, const struct state_header *header, struct slice revoked)
 {
     struct server *s = server;

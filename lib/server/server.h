@@ -132,8 +132,8 @@ bool server_replaces_etcd(const struct server *s); /* the program is raftkv-etcd
 const char *server_peer_urls(const struct server *s, const char *logged);
 void server_set_peer_urls(struct server *s, const char *urls, uint64_t version);
 bool server_stopping(const struct server *s);
-uint64_t server_format(
-    const struct server *s); /* the data format, as far as this node has applied */
+/* Returns the data format, as far as this node has applied the log. */
+uint64_t server_format(const struct server *s);
 /* Returns whether the cluster owns its keys, as far as this node knows. Otherwise it adds a failure to `checks`,
  * unless that is NULL. */
 bool server_primary(const struct server *s, struct problems *checks);
@@ -234,8 +234,8 @@ struct server_options {
     bool client_certificates;  /* every client needs a certificate */
     bool open_health;          /* except for what is marked API_OPEN_HEALTH */
     struct audit_file *audit;  /* NULL without an audit log */
-    struct tls
-        *tls[SERVER_TLS_MAX]; /* the node's TLS files, for reports; those in use come first */
+    /* The node's TLS files, for reports. Those in use come first. */
+    struct tls *tls[SERVER_TLS_MAX];
 
     /* The remaining fields are only for raftkv-etcd. */
     const struct port *ports;
@@ -246,8 +246,8 @@ struct server_options {
     unsigned bcrypt_cost;     /* new passwords are hashed with bcrypt, and not with Argon2id */
     uint64_t login_ttl_ms; /* a login that a node has not seen for this long is not valid there */
     bool login_ttl_fixed;  /* that time counts from the login, however often it is used */
-    const uint8_t
-        *login_key; /* logins are valid only with the same SECRET_KEY_BYTES; NULL: no key */
+    /* A key of SECRET_KEY_BYTES, or NULL. Logins are valid only with the same key. */
+    const uint8_t *login_key;
 };
 
 /* What the server needs from the process that runs it. */

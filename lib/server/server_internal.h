@@ -97,7 +97,7 @@ struct read_kind {
     bool any_role;                /* a cluster that does not own the keys serves it too */
     bool keyed;                   /* it reads request.key, which it finds in r->key */
     bool cached;                  /* only for a get: the cache knows a response by its key alone */
-    bool restartable;             /* its first slice is; see struct machine_read */
+    bool restartable;             /* for the first slice; see struct machine_read */
     /* Returns whether the read has a key in the gap. NULL: it may have any of the cluster's keys. */
     bool (*touches)(const struct kv_read *r, const struct gap *gap);
     /* May be NULL. Returns the version to read if the query has one of its own, and otherwise 0. */
@@ -268,8 +268,9 @@ void inner_call_init(struct inner_call *inner, struct server *s, struct api_call
 void server_route(struct server *s, struct api_call *call); /* serves a call that is authorized */
 
 /* ---- monotonic_reads.c ---- */
-bool monotonic_reads_need_index(
-    const struct server *s); /* the state may be older than a response */
+/* Returns whether monotonic reads need a read index, because the state may be older than a
+ * response. */
+bool monotonic_reads_need_index(const struct server *s);
 void monotonic_reads_turn(struct server *s, uint64_t now_us);
 
 /* ---- exposure.c ---- */
@@ -313,8 +314,8 @@ void auth_read_serve(struct server *s, struct api_call *call);
 void auth_change_serve(struct server *s, struct api_call *call);
 
 /* ---- kv_write.c ---- */
-struct command command_of(
-    const struct api_request *q); /* for the operations that kv_write serves */
+/* Returns the command of a request, for the operations that kv_write serves. */
+struct command command_of(const struct api_request *q);
 /* Serves a put, delete or batch, or API_COMMAND. The response to the latter has no error once its entry
  * is applied, whatever written->status says. */
 void kv_write(struct server *s, struct api_call *call);
@@ -510,8 +511,8 @@ void reports_start(struct server *s);
 void report_node(struct server *s, struct api_call *call);
 void report_ready(struct server *s, struct api_call *call);
 void report_ready_changes(struct server *s, struct api_call *call);
-uint64_t server_versions_ahead_ms(
-    const struct server *s); /* of version_jump_clock; 0 if they are not */
+/* Returns by how much the versions are ahead of version_jump_clock, or 0 if they are not. */
+uint64_t server_versions_ahead_ms(const struct server *s);
 void report_health(struct server *s, struct api_call *call);
 
 /* ---- metrics.c ---- */

@@ -8,7 +8,8 @@
 #include "lib/net/tls/tls.h"
 #include "lib/server/server_internal.h"
 
-/* Prometheus too takes a series without a sample in this time for gone. */
+/* How long a scrape counts as recent. Prometheus too regards a series without a sample in this time
+ * as gone. */
 enum { SCRAPE_RECENT_US = 5 * 60 * 1000000 };
 
 void setup_note_scrape(struct server *s)
@@ -27,7 +28,8 @@ static bool has_fresh_archive(const struct server *s)
     return false;
 }
 
-/* A founder may have filled `join` from `cluster`, so the latter decides. */
+/* Returns whether the options would bootstrap a cluster in an empty data directory. A founder may
+ * have filled `join` from `cluster`, so `cluster` decides. */
 static bool bootstraps(const struct member_options *o)
 {
     if (o->etcd)

@@ -12,7 +12,7 @@ enum { SHORT_HISTORY_SHARE = 4, FULL_HISTORY_SHARE = 16 };
 struct writers {
     struct top_writers *top; /* NULL unless this node leads */
     bool knows_floor;
-    uint64_t floor_bytes; /* as in the state's header, at the last turn */
+    uint64_t floor_bytes; /* as in the state's header, in the last loop iteration */
     uint64_t cut_ms;      /* its timeline_start_ms after the last trim for size; otherwise 0 */
 };
 

@@ -35,7 +35,8 @@ void audit_keep_name(const struct server *s, struct api_caller *caller)
         memcpy(caller->credentials.name, u->name, sizeof(u->name));
 }
 
-/* A name that no user has is left out, because it may be a password that was typed in its place. */
+/* Records which user the credentials claim to belong to. A name that no user has is left out,
+ * because it may be a password that was typed in its place. */
 static void put_claim(const struct auth *auth, struct buf *line, const struct api_credentials *c)
 {
     const struct auth_token *t = c->proof == API_TOKEN ? auth_token(auth, c->token) : nullptr;

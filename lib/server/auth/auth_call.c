@@ -134,7 +134,8 @@ static void describe(const struct api_call *call, const struct auth_change *c,
     e->auth_refusal = refusal;
 }
 
-/* It has no outcome, because nobody knows whether there was a login to end. */
+/* Describes the revocation of a token that is not listed. The error has no outcome, because nobody
+ * knows whether there was a login to end. */
 static void describe_unlisted(uint64_t id, kv_version version, struct api_error *e)
 {
     api_error_set(e, ERR_NOT_FOUND, OUTCOME_NONE,
@@ -293,7 +294,8 @@ static void applied(void *server, struct api_call *inner, struct api_response *o
     secret_wipe(token, sizeof(token));
 }
 
-/* The node may have begun to stop while the change has waited. */
+/* Proposes the change. It is admitted again first, because the node may have begun to stop while
+ * the change has waited. */
 static void propose(struct change_call *c)
 {
     struct server *s = c->inner.call.server;
@@ -349,7 +351,8 @@ static bool administrators_need_certificates(const struct auth *auth)
     return auth_has_administrator(auth);
 }
 
-/* This node now knows the present members and users. */
+/* Continues a request to enable authentication, once this node has caught up and so knows the
+ * present members and users. */
 static void change_caught_up(void *server, struct api_call *inner, struct api_response *barrier)
 {
     const struct server *s = server;
@@ -376,7 +379,8 @@ static void change_caught_up(void *server, struct api_call *inner, struct api_re
     }
 }
 
-/* Browsers and most HTTP libraries resolve these names in a path, even if they are percent-encoded. */
+/* Returns whether the name is "." or "..". Browsers and most HTTP libraries resolve these names in
+ * a path, even if they are percent-encoded. */
 static bool is_dot_segment(struct slice name)
 {
     return slice_compare(name, slice_str(".")) == 0 || slice_compare(name, slice_str("..")) == 0;

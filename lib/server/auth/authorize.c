@@ -15,7 +15,7 @@ bool server_administers(enum api_op op)
 
 /* ---- keys ---- */
 
-/* The bounds may be in the cursor. */
+/* Checks the right to read a scan's range, whose bounds may be in the cursor. */
 static int check_scan(const struct authority *a, const struct api_request *q)
 {
     struct api_request copy = *q;

@@ -24,8 +24,9 @@ bool exposure_is_closed(const struct server *s)
     return may_close(s) && !server_auth_enabled(s);
 }
 
-/* A local client comes from 127.0.0.1 or ::1, whichever loopback address it connects to. A proxy may choose another for
- * the strangers that it passes on, as Istio's sidecar does with 127.0.0.6. */
+/* Returns whether the address is 127.0.0.1 or ::1. A local client comes from one of these,
+ * whichever loopback address it connects to. A proxy may choose another for the strangers that it
+ * passes on, as Istio's sidecar does with 127.0.0.6. */
 static bool is_local(const uint8_t address[16])
 {
     static const uint8_t mapped[16] = {[10] = 0xff, [11] = 0xff, [12] = IN_LOOPBACKNET, [15] = 1};
@@ -33,7 +34,7 @@ static bool is_local(const uint8_t address[16])
            memcmp(address, &in6addr_loopback, sizeof(in6addr_loopback)) == 0;
 }
 
-/* This does not depend on authentication, which may be disabled while a call lasts. */
+/* The result does not depend on authentication, which may be disabled while a call lasts. */
 bool server_is_insider(const struct server *s, const struct server_visitor *v)
 {
     if (!may_close(s) || (s->options.reach == SERVER_NETWORK && is_local(v->address)))

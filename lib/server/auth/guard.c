@@ -127,7 +127,8 @@ static void resume(struct api_call *call, int code)
 
 /* ---- the switch of the data format ---- */
 
-/* A new cluster has a leader a moment before it serves, and its first clients need not notice that. */
+/* A call that waits for the switch. A new cluster has a leader a moment before it serves, and its
+ * first clients need not notice that. */
 struct switch_wait {
     struct inner_call *wait;
     STAILQ_ENTRY(switch_wait) link;
@@ -154,7 +155,7 @@ void guard_turn(struct server *s)
     struct switch_waits all = STAILQ_HEAD_INITIALIZER(all);
     struct switch_wait *w;
     const struct replica *replica = member_replica(s->member);
-    if (replica) /* for the start and for a switch of the format, which change no right */
+    if (replica) /* rights_changed is not called at the start or for a switch of the format. */
         logins_follow(&s->logins, member_auth(s->member), replica_header(replica));
     STAILQ_CONCAT(&all, &s->before_switch);
     while ((w = STAILQ_FIRST(&all)) != nullptr) {
@@ -245,7 +246,8 @@ static bool is_past_expiry(const struct auth_token *t)
     return t->expires_ms > 0 && t->expires_ms <= clock_wall_ms();
 }
 
-/* A call of etcd's API that has begun outlasts its login. */
+/* Returns whether the token of a running call has expired. A call of etcd's API that has begun
+ * outlasts its login. */
 static bool has_expired(const struct auth *auth, const struct api_request *q)
 {
     const uint64_t credential = q->caller.who.credential;
@@ -258,8 +260,10 @@ static uint64_t login_ttl_ms(const struct server *s)
     return s->options.login_ttl_ms > 0 ? s->options.login_ttl_ms : API_LOGIN_TTL_MS;
 }
 
-/* etcd's API ignores the expiry that is stored with a login, and has only the time that this node counts. That time may
- * lack the uses at other members or before a restart, so it must not cost a client the lease that it `renews`. */
+/* Returns whether the token has expired, or is a login that has outlived its TTL. etcd's API
+ * ignores the expiry that is stored with a login, and has only the time that this node counts. That
+ * time may lack the uses at other members or before a restart, so it must not cost a client the
+ * lease that it `renews`. */
 static bool is_too_old(const struct server *s, const struct api_caller *caller,
                        const struct auth_token *t, bool renews)
 {
@@ -357,7 +361,8 @@ static void verified(void *argument, int code, const char *)
     resume(call, code);
 }
 
-/* The verdict is kept for as long as the user's password is the one that it was reached for. */
+/* Identifies the caller by its password. The verdict is kept for as long as the user's password is
+ * the one that it was reached for. */
 static int by_password(struct server *s, struct api_call *call, struct err *err)
 {
     struct api_caller *caller = &call->request.caller;
@@ -422,7 +427,7 @@ bool server_guarded(const struct server *s)
     return s->options.client_certificates || server_auth_enabled(s) || exposure_is_closed(s);
 }
 
-/* The exception for probes does not apply. */
+/* Returns whether server_gate admits the visitor without the exception for probes. */
 static bool passes_gate(const struct server *s, const struct server_visitor *v)
 {
     struct server_visitor strict = *v;
@@ -430,7 +435,8 @@ static bool passes_gate(const struct server *s, const struct server_visitor *v)
     return server_gate(s, &strict, nullptr) == 0;
 }
 
-/* A password is not examined, because the verdict would allow guesses that no limit counts. */
+/* Returns whether the credentials are known to be a user's or a member's. A password is not
+ * examined, because the verdict would allow guesses that no limit counts. */
 static bool is_known(const struct server *s, const struct api_caller *caller)
 {
     const struct auth *auth = member_auth(s->member);
@@ -443,7 +449,8 @@ static bool is_known(const struct server *s, const struct api_caller *caller)
     }
 }
 
-/* This cannot tell the streams of a login apart, so it gives all the benefit of one that holds it. */
+/* This function cannot tell the streams of a login apart, so if any stream holds the login, the
+ * request counts as holding it too. */
 bool server_stranger(const struct server *s, const struct server_visitor *v, const char *proof)
 {
     struct api_caller caller = {.protocol = v->protocol};
@@ -464,7 +471,8 @@ static void verified_early(void *, int, const char *)
 {
 }
 
-/* Like any guess, this is subject to the limits, and is charged to them. */
+/* Verifies the caller's password, without a call that waits for the verdict. Like any guess, this
+ * is subject to the limits, and is charged to them. */
 static int verify_now(const struct server *s, const struct api_caller *caller)
 {
     const struct auth_user *u =
@@ -568,7 +576,9 @@ static bool tolerates_lag(const struct api_call *call)
            !needs_fresh_rights(q);
 }
 
-/* The log and other nodes see only the password of an evicted login, so they would miss its revocation. */
+/* Returns whether the call uses an evicted login, and this node must catch up before it serves the
+ * call. The log and other nodes see only the password of an evicted login, so they would miss its
+ * revocation. */
 static bool may_miss_revocation(const struct server *s, const struct api_call *call)
 {
     return !call->guard.current && call->request.caller.who.user != 0 &&
@@ -591,7 +601,8 @@ static bool is_shut_out(const struct server *s, const struct api_request *q)
     return operations[q->op].rule != RULE_OPEN && server_shuts_out(s, &q->caller);
 }
 
-/* Authentication may have been enabled, so only a node that has caught up refuses for good. */
+/* Refuses a call because this node is closed to its caller. Authentication may have been enabled
+ * meanwhile, so only a node that has caught up refuses for good. */
 static void shut_out(struct server *s, struct api_call *call)
 {
     struct err err;
@@ -602,8 +613,9 @@ static void shut_out(struct server *s, struct api_call *call)
     refuse(s, call, &err);
 }
 
-/* Credentials count even while authentication is disabled, so that a client's session keeps its name when
- * that changes. Wrong ones are then ignored. */
+/* Identifies and authorizes a call, and then serves or refuses it. Credentials count even while
+ * authentication is disabled, so that a client's session keeps its name when that changes. Wrong
+ * ones are then ignored. */
 static void attempt(struct server *s, struct api_call *call)
 {
     const struct authority a = authority_of(s);
@@ -650,7 +662,8 @@ static bool was_admitted_early(const struct api_caller *caller)
     return caller->who.user == 0 && caller->credentials.proof != API_NO_PROOF;
 }
 
-/* The login of a call may have been evicted since it began, and an evicted one may have been revoked. */
+/* Repeats the authorization of a call. Its login may have been evicted since the call began, and an
+ * evicted login may have been revoked. */
 static int authorize_again(const struct server *s, const struct api_request *q, struct err *err)
 {
     const struct authority a = authority_of(s);

@@ -29,8 +29,9 @@ struct login_print {
 
 struct login_attempt {
     struct login_print scopes[LOGIN_SCOPES];
-    struct login_print
-        guess; /* of the name, the password, and the hash that it is checked against */
+    /* The fingerprint of the name, the password, and the hash that the password is checked
+     * against. */
+    struct login_print guess;
     bool familiar;
 };
 

@@ -6,7 +6,9 @@
 #include "lib/kv/mirror/mirror.h"
 #include "lib/server/auth/logins_internal.h"
 
-enum { EVICTED_MAX = 65536 }; /* that no stream holds; those that were used last are kept */
+/* The most evicted logins that are kept although no stream holds them. Those that were used last
+ * are kept. */
+enum { EVICTED_MAX = 65536 };
 
 /* Returns the position at which the token is, or belongs. */
 static size_t position_of(const struct logins *l, uint64_t token)
@@ -90,7 +92,8 @@ struct login *logins_use(struct logins *l, const struct auth *auth, const struct
     return login;
 }
 
-/* A shard and a standby copy their users from another cluster, without its header. */
+/* Returns whether the header counts all revocations of logins. A shard and a standby copy their
+ * users from another cluster, without its header. */
 static bool counts_revocations(const struct state_header *h)
 {
     return state_has(h, FEATURE_REVOKED_LOGINS) && h->shard_revision == 0 &&

@@ -14,12 +14,15 @@
 
 struct login {
     struct auth_token token;
-    kv_version password; /* the version with which it was made; 0 once it counts as revoked */
+    /* The version of the password with which the login was made, or 0 once the login counts as
+     * revoked. */
+    kv_version password;
     uint64_t used_ms;
-    uint32_t streams; /* those that hold it; it is not forgotten while there are any */
+    uint32_t streams; /* that hold the login; it is kept while there are any */
 };
 
-/* A zeroed struct is empty. Its size is bounded by the numbers of tokens and of streams. */
+/* The logins that are in use. A zeroed struct is empty. Its size is bounded by the numbers of
+ * tokens and of streams. */
 struct logins {
     struct login *list; /* sorted by token */
     size_t count, space;

@@ -146,7 +146,8 @@ static bool run_jobs(void *self, struct work_list *list)
 
 /* ---- jobs ---- */
 
-/* The job is in no queue, so its waiters may submit others. */
+/* Answers the waiters of a job, and frees it. The job is in no queue, so its waiters may submit
+ * others. */
 static void job_end(struct passwords *p, struct job *j, int code)
 {
     struct waiter *w;

@@ -19,9 +19,8 @@ struct passwords;
 struct passwords *passwords_new(struct loop *loop);
 /* Makes new hashes those of bcrypt, which etcd can read, unless `cost` is 0. Both kinds are always verified. */
 void passwords_use_bcrypt(struct passwords *p, unsigned cost);
-enum {
-    PASSWORDS_BCRYPT_BYTES = 72
-}; /* bcrypt ignores the rest of a password, and cannot take a NUL */
+/* The longest password for bcrypt, which ignores the rest of a password and cannot take a NUL. */
+enum { PASSWORDS_BCRYPT_BYTES = 72 };
 bool passwords_is_bcrypt(struct slice hash);
 /* Ends all pending work with ERR_SHUTTING_DOWN, and refuses more. May be called again. */
 void passwords_stop(struct passwords *p);

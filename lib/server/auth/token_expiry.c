@@ -30,7 +30,8 @@ static const struct auth_token *last_token_due(const struct auth_user *u)
     return gate_expires_soon(&v) ? last : nullptr;
 }
 
-/* Advances `*u`, which is NULL at first, to the next such user, and returns the token. */
+/* Advances `*u`, which is NULL at first, to the next user whose last token expires soon, and
+ * returns that token. */
 static const struct auth_token *next_due(const struct server *s, const struct auth_user **u)
 {
     const struct auth *auth = member_auth(s->member);
@@ -50,7 +51,8 @@ unsigned token_expiry_count(const struct server *s)
     return count;
 }
 
-/* A node that runs doctor asks as a member, and shows that report to all its viewers. */
+/* A member is not told the names of users: a node that runs doctor asks as a member, and shows that
+ * report to all its viewers. */
 void token_expiry_describe(const struct server *s, const struct api_caller *caller,
                            struct problems *problems)
 {

@@ -5,7 +5,7 @@
 #include "lib/server/server_internal.h"
 
 unsigned token_expiry_count(const struct server *s); /* of such users */
-/* Adds a warning for each of the first of them. Only an administrator is told their names. */
+/* Adds a warning for each such user, up to a limit. Only an administrator is told their names. */
 void token_expiry_describe(const struct server *s, const struct api_caller *caller,
                            struct problems *problems);
 

@@ -6,7 +6,8 @@
 #include "lib/server/forward/bundle_codec.h"
 #include "lib/server/forward/bundles_internal.h"
 
-/* Members bypass the limit on the input of a loop iteration, but the writes of their clients must not hold up the heartbeats. */
+/* The time for submitting forwarded writes in one loop iteration. Members bypass the limit on the
+ * input of a loop iteration, but the writes of their clients must not hold up the heartbeats. */
 enum { TURN_US = 25000 };
 
 struct served {
@@ -40,7 +41,8 @@ static void release(struct served *b)
     mem_free(b);
 }
 
-/* The follower takes the outcome of a write without a result for unknown. */
+/* Appends a write's result to the reply of its bundle. The follower takes the outcome of a write
+ * without a result for unknown. */
 static bool done(struct api_call *call, const struct api_response *response)
 {
     struct served_write *w = (struct served_write *)call;

@@ -160,7 +160,8 @@ static bool was_sent(void *, const struct forward_item *item)
     return call->pending && link_sent(call);
 }
 
-/* A bundle that has not left yet is never sent to a former leader. */
+/* Shortens the timeout of an attempt that is in flight. A bundle that has not left yet is never
+ * sent to a former leader. */
 static void shorten(void *, struct forward_item *item, uint64_t until_us)
 {
     struct link_call *call = ((struct forward *)item)->carrier;

@@ -88,7 +88,8 @@ static int encode_page(struct kv_read *r, struct state *state, struct err *err)
     return code;
 }
 
-/* A page first reads the truncated values, and the events since its version, in slices. */
+/* Evaluates a page of a lookup. It first reads the truncated values, and the events since the
+ * page's version, in slices. */
 static int evaluate_page(struct kv_read *r, struct state *state, struct err *err)
 {
     struct lookup_read *l = r->query;
@@ -114,7 +115,8 @@ static kv_version version_of(const void *lookup)
     return ((const struct lookup_read *)lookup)->at;
 }
 
-/* Unlike the count of a scan, this one reflects the version of its last slice. */
+/* Evaluates one slice of a lookup's count. Unlike the count of a scan, this one reflects the
+ * version of its last slice. */
 static int evaluate_count(struct kv_read *r, struct state *state, struct err *err)
 {
     struct lookup_read *l = r->query;
@@ -257,8 +259,8 @@ static void listing_free(void *listing)
     mem_free(listing);
 }
 
-/* A name is free only once its index is being dropped, so the last index of a name is the live one, if
- * there is any. */
+/* Adds an index to the listing, unless another name is wanted. A name is free only once its index
+ * is being dropped, so the last index of a name is the live one, if there is any. */
 static void take_index(void *listing, const struct index *index)
 {
     struct listing *l = listing;

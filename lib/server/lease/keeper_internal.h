@@ -7,13 +7,13 @@
 struct keeper_result {
     uint64_t number;  /* as given to keeper_submit */
     raft_index index; /* of the entry */
-    uint64_t
-        repeats; /* the bits of the waiters that must repeat their command; all after a failure */
+    /* The bits of the waiters that must repeat their command. All are set after a failure. */
+    uint64_t repeats;
 };
 
 typedef void keeper_ended(struct server *s, const struct keeper_result *result);
 
-/* Calls `ended` once, possibly before it returns. */
+/* Submits the write that keeps `places`. Calls `ended` once, possibly before it returns. */
 void keeper_submit(struct server *s, uint64_t number, struct slice places, uint64_t timeout_ms,
                    keeper_ended *ended);
 

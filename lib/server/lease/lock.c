@@ -38,8 +38,9 @@ enum {
     LOCK_VALUE_BYTES_MAX = 64 << 10, /* each attempt writes the value to the log */
     LOCK_EXTRAS_MAX = 256,           /* requests beyond these limits, which may try but not wait */
     LOCK_KEEPS = 3, /* a waiter is heard from this often within state_options.waiter_ms */
-    LOCK_SESSION_SHARE =
-        4, /* it uses its session after 1/N of what the cluster needs to forget one */
+    /* An idle waiter uses its session after 1/N of the time or entries that the cluster needs to
+     * forget a session. */
+    LOCK_SESSION_SHARE = 4,
     LOCK_RETRY_US = 50000,
     LOCK_SWEEP_MIN_US = 10000,
     LOCK_SWEEP_MAX_US = 100000, /* a client that has gone is noticed within this time */
@@ -89,8 +90,9 @@ struct locks {
     uint64_t count, bytes;
     uint64_t extras;  /* included in `count` */
     uint64_t keepers; /* the number of the last shared entry */
-    raft_index examined,
-        may_free; /* the last entry that locks_await_commit has seen, and has chosen */
+    /* The last entry that locks_await_commit has examined, and the last of those that may free a
+     * lock. */
+    raft_index examined, may_free;
     struct loop_timer *timer;
     uint64_t timer_us;
     bool stopped;
@@ -98,7 +100,9 @@ struct locks {
 
 static const char no_room[] = "this node has too many requests that wait for locks or changes";
 
-/* The bounds on the bytes and on the number of all waiters depend on no setting that an operator could usually raise. */
+/* Records that the limit on lasting calls has refused a waiter. The bounds on the bytes and on the
+ * number of all waiters are not recorded, because they depend on no setting that an operator could
+ * usually raise. */
 static void note_no_room(const struct locks *l)
 {
     if (l->bytes <= budget_scaled(LOCK_BYTES_MAX) && l->count < LOCK_WAITERS_MAX)
@@ -160,8 +164,9 @@ static void answer(struct locks *l, struct waiter *w, const struct api_response 
     waiter_free(l, w);
 }
 
-/* An error describes only the last attempt. If an earlier one may have taken the lock, the client gets
- * a timeout instead, which it cannot mistake for a reason to start again with a new session. */
+/* Ends the waiter's call with an error. An error describes only the last attempt. If an earlier one
+ * may have taken the lock, the client gets a timeout instead, which it cannot mistake for a reason
+ * to start again with a new session. */
 static void report_failure(struct waiter *w, const struct api_error *e)
 {
     struct api_error unknown;
@@ -334,7 +339,8 @@ static void attempt_failed(struct locks *l, struct waiter *w, const struct api_e
     }
 }
 
-/* An idle waiter gives the shared entry one period, and then still has time to keep its place by itself. */
+/* Sets the time at which a waiter repeats its command. An idle waiter gives the shared entry one
+ * period, and then still has time to keep its place by itself. */
 static void schedule_repetition(const struct locks *l, struct waiter *w)
 {
     w->due_us = least(w->heard_us + (shares_places(l) ? 2 : 1) * keep_period_us(), w->wait_end_us);
@@ -596,8 +602,9 @@ static struct waiter *first_waiter_of(const struct locks *l, uint64_t key_hash)
     return first;
 }
 
-/* If the waiter is the next of the whole queue, it takes the lock in the same commit as the release. Otherwise the state
- * machine tells it to wait, so it makes only one such guess. */
+/* If the waiter that tries behind the release is the next of the whole queue, it takes the lock in
+ * the same commit. Otherwise the state machine tells it to wait, so a waiter makes only one such
+ * guess. */
 void locks_submit_write(struct locks *l, const struct kv_write *write)
 {
     const struct slice key = l->count > 0 ? deleted_key(&write->call->request) : (struct slice){};
@@ -610,7 +617,9 @@ void locks_submit_write(struct locks *l, const struct kv_write *write)
     }
 }
 
-/* A request for a lock passes the turn on only if it is refused, and the next heartbeat reports that soon enough. */
+/* Returns whether the entry, which may be NULL if it is unknown, may give a waiter its turn. A
+ * request for a lock passes the turn on only if it is refused, and the next heartbeat reports that
+ * soon enough. */
 static bool may_bring_turn(const struct entry *e)
 {
     struct command c;
@@ -635,8 +644,9 @@ bool locks_await_commit(struct locks *l, const struct replica *replica)
 
 /* ---- the places of idle waiters ---- */
 
-/* The shared entry does not use a waiter's session, which expires or is displaced by those of later entries. Nor does it
- * ask whether this shard still has the key. */
+/* Returns whether an idle waiter must repeat its own command. The shared entry does not use a
+ * waiter's session, which expires or is displaced by those of later entries. Nor does it ask
+ * whether this shard still has the key. */
 static bool needs_own_entry(const struct locks *l, const struct waiter *w, raft_index index,
                             uint64_t now_us)
 {
@@ -646,7 +656,8 @@ static bool needs_own_entry(const struct locks *l, const struct waiter *w, raft_
            w->repeated.shard_revision != shard_revision(l);
 }
 
-/* The attempts start from the timer, because this may be called while the waiters are traversed. */
+/* Handles the result of a shared entry. The waiters that must repeat their command do so from the
+ * timer, because this function may be called while the waiters are traversed. */
 static void places_kept(struct server *s, const struct keeper_result *result)
 {
     struct locks *l = s->locks;

@@ -8,8 +8,8 @@
 #include "lib/server/server_internal.h"
 
 struct renewal_groups *renewal_groups_new(struct server *s);
-void renewal_groups_stop(
-    struct renewal_groups *all); /* refuses the renewals that are not proposed yet */
+/* Refuses the renewals that are not proposed yet. */
+void renewal_groups_stop(struct renewal_groups *all);
 void renewal_groups_free(struct renewal_groups *all);
 
 /* Returns true if the write is a renewal that can share an entry, and takes the call in that case. */

@@ -143,7 +143,8 @@ static void wait_over(void *renewals)
     send_paced(r);
 }
 
-/* A follower has no clock for cluster time, so this counts from the last applied entry. */
+/* Returns the time until the first lease may expire. A follower has no clock for cluster time, so
+ * this counts from the last applied entry. */
 static uint64_t expiry_in_us(const struct server *s)
 {
     const struct replica *replica = member_replica(s->member);
@@ -153,7 +154,8 @@ static uint64_t expiry_in_us(const struct server *s)
     return (expiry_ms - MIN(expiry_ms, replica_cluster_time_ms(replica, 0))) * 1000;
 }
 
-/* The wall clock makes the waits of all nodes end together, so that their renewals share a commit too. */
+/* Returns when a wait that begins now ends. The end is aligned to the wall clock, so that the waits
+ * of all nodes end together and their renewals share a commit too. */
 static uint64_t wait_end_us(uint64_t now_us)
 {
     return now_us + RENEWAL_PACE_US - clock_wall_ms() * 1000 % RENEWAL_PACE_US;

@@ -172,8 +172,9 @@ static void step_ended(void *server, struct api_call *call, struct api_response 
     mem_free(c);
 }
 
-/* Only a page is large enough to be refused for load or for the disk's reserve. A source must be able to thaw,
- * and to be deposed, whatever its clients do. */
+/* Returns whether the step may be proposed. Only a page is large enough to be refused for load or
+ * for the disk's reserve. A source must be able to thaw, and to be deposed, whatever its clients
+ * do. */
 static bool is_admitted(struct replica *replica, const struct mirror_step *step,
                         struct command *command, const struct mirror_page_cost *cost,
                         struct replica_answer *refusal)
@@ -189,7 +190,8 @@ static bool is_admitted(struct replica *replica, const struct mirror_step *step,
     return routed || refusal->code == ERR_OVERLOADED || refusal->code == ERR_DISK_FULL;
 }
 
-/* `cost` is NULL unless the step is a page that has been measured. */
+/* Proposes a step of the mirror. `cost` is NULL unless the step is a page that has been
+ * measured. */
 static void propose(struct mover *m, const struct mirror_step *step,
                     const struct mirror_page_cost *cost, mover_step_ended *ended, uint64_t argument)
 {

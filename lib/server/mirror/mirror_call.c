@@ -171,8 +171,9 @@ static int judge_promotion(const struct mover *m, const struct api_mirror *now, 
                    "nothing, or stop the mirror at the primary first");
 }
 
-/* Without TLS at both ends, either the copy could never begin, or a node with TLS would take its data and its
- * role from a partner that it has not authenticated. Under raftkv-etcd, only the peer URLs matter. */
+/* Fails if only one of the two clusters uses TLS. Without TLS at both ends, either the copy could
+ * never begin, or a node with TLS would take its data and its role from a partner that it has not
+ * authenticated. Under raftkv-etcd, only the peer URLs matter. */
 static int judge_schemes(const struct mover *m, struct slice urls, struct err *err)
 {
     const struct member_options *o = member_options(m->server->member);
@@ -269,7 +270,8 @@ static void begin_change(struct mover *m, bool late)
     }
 }
 
-/* A switch is complete when the partner has opened. */
+/* Ends the call of a change once the change is complete or has failed. A switch is complete when
+ * the partner has opened. */
 static void await_change(struct mover *m, bool late)
 {
     const struct mirror_side *mine = &m->record.side, *theirs = &m->watch.theirs;

@@ -53,7 +53,8 @@ static bool all_use_tls(struct slice urls)
     return !memmem(urls.data, urls.len, URL_PREFIX, strlen(URL_PREFIX));
 }
 
-/* This lets the link change to TLS before either cluster requires it. */
+/* Notes whether both clusters have only https addresses, so that the link can change to TLS before
+ * either cluster requires it. */
 static void note_schemes(struct mover *m, const struct mirror_message *theirs)
 {
     char urls[MIRROR_URLS_BYTES];

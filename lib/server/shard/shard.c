@@ -56,7 +56,8 @@ struct api_call shards_own_call(struct shards *h, enum api_op op, api_finisher *
 
 /* ---- other clusters ---- */
 
-/* A place is taken over only once no message to its former cluster is in flight. */
+/* Returns the record of another shard, or NULL. A place is taken over only once no message to its
+ * former cluster is in flight. */
 struct shard_peer *shards_peer(struct shards *h, struct digest id)
 {
     struct shard_peer *unused = nullptr;
@@ -227,8 +228,9 @@ static void step_ended(void *server, struct api_call *call, struct api_response 
     mem_free(c);
 }
 
-/* Only the steps that change many rows are refused for load or for the disk's reserve. A source must be able to
- * thaw, and a revocation of rights must arrive, whatever the clients do. */
+/* Returns whether the step may be proposed. Only the steps that change many rows are refused for
+ * load or for the disk's reserve. A source must be able to thaw, and a revocation of rights must
+ * arrive, whatever the clients do. */
 static bool is_admitted(struct replica *replica, const struct shard_step *step,
                         struct command *command, const uint64_t *cost_bytes,
                         struct replica_answer *refusal)
@@ -311,7 +313,8 @@ static void measured(void *server, struct api_call *call, struct api_response *r
     mem_free(call);
 }
 
-/* Once the worst case of a step has not fitted on the disk, each step is measured first. */
+/* Proposes the next step of a purge. Once the worst case of a step has not fitted on the disk, each
+ * step is measured first. */
 static void purge(struct shards *h)
 {
     static const struct read_kind kind = {evaluate_cost, respond_cost, mem_free, .any_role = true};
@@ -328,7 +331,8 @@ static void purge(struct shards *h)
 
 /* ---- each loop iteration ---- */
 
-/* The map must have this cluster's addresses even while no other shard answers, because an adoption copies them. */
+/* Writes this cluster's addresses into the map if they have changed. The map must have this
+ * cluster's addresses even while no other shard answers, because an adoption copies them. */
 static void record_addresses(struct shards *h, uint64_t now_us)
 {
     char space[MIRROR_URLS_BYTES];
@@ -342,7 +346,7 @@ static void record_addresses(struct shards *h, uint64_t now_us)
         shards_step(h, &(struct shard_step){SHARD_ADDRESS, .own_urls = urls}, nullptr, nullptr);
 }
 
-/* The steps of a move that need no word from another cluster. */
+/* Takes the steps of a move that need no message from another cluster. */
 static void take_own_step(struct shards *h, uint64_t now_us)
 {
     const struct shard_move *move = &h->map->move;

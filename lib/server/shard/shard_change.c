@@ -61,8 +61,9 @@ static bool has_other_scheme(struct slice urls, bool tls, char url[LIMIT_URL_BYT
     return false;
 }
 
-/* A cluster with TLS and one without cannot reach each other. One that is on its way to TLS would stop working when
- * it receives the users of its store, because its members would then refuse each other. */
+/* Fails if the two clusters of a move differ in their use of TLS. A cluster with TLS and one
+ * without cannot reach each other. One that is on its way to TLS would stop working when it
+ * receives the users of its store, because its members would then refuse each other. */
 static int judge_tls(const struct server *s, const struct shard_step *step, struct err *err)
 {
     bool tls = member_options(s->member)->tls != nullptr;

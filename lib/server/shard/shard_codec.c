@@ -302,7 +302,8 @@ static bool optional(struct codec *c, const void *object, void *storage, size_t 
     return number(c, object != nullptr, 1);
 }
 
-/* The response's reader may take over the buffer, so that is a copy. */
+/* Encodes or decodes the rows of a response. Decoding copies them, because the response's reader
+ * may take over the buffer. */
 static void rows(struct codec *c, struct buf **b)
 {
     struct slice bytes = *b ? slice_of((*b)->data ? (*b)->data : (const uint8_t *)"", (*b)->len)

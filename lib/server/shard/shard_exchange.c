@@ -101,7 +101,8 @@ static bool follow_partner(struct shards *h, struct exchange *x)
     return true;
 }
 
-/* A step carries only the hints that it needs to, so the merge is tried on the copy first. */
+/* Proposes what the other shard's map adds to this one's. A step carries only the hints that it
+ * needs to, so the merge is tried on the copy first. */
 static void learn(struct shards *h, struct exchange *x)
 {
     struct buf encoded;

@@ -267,7 +267,7 @@ void walk_lookup(struct shards *h, struct api_call *call)
         buf_append(&g->versions, versions.data, versions.len);
     }
     if (g->use == VERSIONS_FOLLOWED &&
-        g->part == g->versions.len) /* the store had no shards then */
+        g->part == g->versions.len) /* the store had no shards at the first page */
         end(g, (struct api_response){.error = &shards_changed});
     else
         ask(g);

@@ -169,8 +169,8 @@ struct trip_plan {
     bool once;        /* ERR_WRONG_SHARD ends the trip */
     bool direct;      /* it ends with ERR_WRONG_SHARD, instead of leaving this cluster */
     bool uncertain;   /* an earlier attempt of the write may have been applied */
-    uint64_t after_us,
-        until_us; /* it begins no sooner, and ends no later than these times, unless they are 0 */
+    /* The trip begins no sooner, and ends no later, than these times, unless they are 0. */
+    uint64_t after_us, until_us;
 };
 /* `owner` is the cluster that has answered. The rows of the response are in the form of shard_rows. */
 typedef void trip_ended(void *argument, const struct api_response *response, struct digest owner);

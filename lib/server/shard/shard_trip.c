@@ -19,8 +19,8 @@ enum {
     PAUSE_MIN_US = 2000,
     PAUSE_MAX_US = 32000,
     LOOK_US = 200000, /* between two checks whether the client of a waiting lock has gone */
-    PAGE_SHARE =
-        3, /* a page that is still arriving after 1/N of the time is asked for again, smaller */
+    /* A page that is still arriving after 1/N of the time is asked for again, smaller. */
+    PAGE_SHARE = 3,
     PAGE_MIN_BYTES = 4 << 10,
     REPLY_MARGIN_MS = 200, /* the owner's own timeout is to arrive before the request's */
 };
@@ -40,9 +40,9 @@ struct trip {
     uint64_t pause_us;
     uint32_t failures; /* of the target's members, in a row */
     struct link_call post;
-    uint64_t
-        page_due_us; /* when the page that was asked for should have come; 0 for other requests */
-    bool page_cut;   /* one attempt has been abandoned for a smaller page */
+    /* When the page that was asked for should have come, or 0 for other requests. */
+    uint64_t page_due_us;
+    bool page_cut; /* one attempt has been abandoned for a smaller page */
     /* The owner of the last attempt, or a later one of which that has told. */
     struct digest target;
     kv_version epoch;
@@ -302,7 +302,8 @@ static void post(struct trip *t, const struct api_request *q, struct buf *body, 
     link_send(h->link, &t->post, &request, replied, t); /* this may end the trip */
 }
 
-/* A request that cannot be encoded has invalid arguments, which any shard can describe. */
+/* Sends the request to the trip's target. A request that cannot be encoded has invalid arguments,
+ * which any shard can describe. */
 static void send_away(struct trip *t, uint64_t now_us)
 {
     struct api_request q = remainder_of(t, now_us);
@@ -326,7 +327,8 @@ static void send_away(struct trip *t, uint64_t now_us)
     buf_release(&body);
 }
 
-/* A stalled member cannot read its latest state, but can forward the renewal of a lease. */
+/* Returns whether the search for a lease is sent to the leader. A stalled member cannot read its
+ * latest state, but can forward the renewal of a lease. */
 static bool asks_leader(const struct trip *t)
 {
     const struct member *member = t->shards->server->member;
@@ -402,7 +404,9 @@ static void look_at(struct trip *t, uint64_t now_us)
     }
 }
 
-/* The client hears nothing while its page crosses the link between the shards, so the page must fit into its timeout. */
+/* Cuts off a page that arrives too slowly, so that a smaller one is requested. The client hears
+ * nothing while its page crosses the link between the shards, so the page must fit into its
+ * timeout. */
 static void shrink_page(struct trip *t, uint64_t now_us)
 {
     struct shard_peer *peer = t->plan.to_leader ? nullptr : shards_peer(t->shards, t->target);

@@ -15,8 +15,8 @@
 
 enum {
     RETRY_US = 10000,
-    ASK_US =
-        1000000, /* a shard that is down holds up a login, or the search for a lease, this long */
+    /* A shard that is down holds up a login, or the search for a lease, this long. */
+    ASK_US = 1000000,
     LEASES_DEFAULT_ROWS = 1000,
 };
 
@@ -45,7 +45,8 @@ static struct walk *walk_new(struct shards *h, struct api_call *call)
     return w;
 }
 
-/* Only a write's own refusal is more certain than the walk so far. */
+/* Ends the walk with this response. Only a write's own refusal is more certain than the walk so
+ * far. */
 static void end(void *walk, const struct api_response *response, struct digest owner)
 {
     struct walk *w = walk;
@@ -220,8 +221,9 @@ static void asked_here(void *walk, const struct api_response *response, struct d
         ask(w, find_request(w), clock_now_us() + ASK_US, asked_shard);
 }
 
-/* This cluster is asked first, because a client usually talks to the shard of its lease. A renewal must not wait for this
- * member's disk, so it first tries the home that the member knows. */
+/* Begins the search for the shard that has the lease. This cluster is asked first, because a client
+ * usually talks to the shard of its lease. A renewal must not wait for this member's disk, so it
+ * first tries the home that the member knows. */
 static void find(struct walk *w, uint64_t after_us)
 {
     struct api_request q = find_request(w);

@@ -10,7 +10,8 @@
 #include "lib/member/states.h"
 #include "lib/server/txn/additions_internal.h"
 
-/* A session may know a request in the next form, from an attempt before the upgrade or at a node of 0.5.0. */
+/* The forms in which an addition can be proposed. A session may know a request in the next form,
+ * from an attempt before the upgrade or at a node of 0.5.0. */
 enum form {
     FORM_INHERITING, /* with TXN_INHERIT_LEASE */
     FORM_GUARDED,    /* it names the lease, behind a guard that compares it with the key's */
@@ -110,8 +111,9 @@ static struct txn_step in_form(struct txn_step step, enum form form, struct slic
     return step;
 }
 
-/* `found` has the results of read_keys, or none if the keys are assumed to have no lease. A guard does not test the
- * version, so concurrent additions do not disturb each other. Returns false if the guards do not fit. */
+/* Builds the steps of the write in the present form. `found` has the results of read_keys, or none
+ * if the keys are assumed to have no lease. A guard does not test the version, so concurrent
+ * additions do not disturb each other. Returns false if the guards do not fit. */
 static bool build(struct adding *a, struct slice found)
 {
     struct slice rest = a->asked->command.steps, leases = found;
@@ -240,8 +242,10 @@ static void session_read(void *server, struct api_call *inner, struct api_respon
         propose_next_form(server, a, &refusal);
 }
 
-/* Only the owner of all keys says that a session knows another form, and a move may have divided them since the first
- * attempt. The next form must not run as a new request if another move joins them again. */
+/* Reads whether the session knows the request, after a refusal because its keys lie in several
+ * shards. Only the owner of all keys says that a session knows another form, and a move may have
+ * divided the keys since the first attempt. The next form must not run as a new request if another
+ * move joins them again. */
 static void read_session(struct server *s, struct adding *a, const struct api_error *divided)
 {
     static const struct read_kind kind = {find_session, respond_nothing, mem_free,

@@ -5,7 +5,7 @@
 #include "lib/server/server_internal.h"
 
 bool additions_in(struct slice steps);
-/* Ends the outer call of `t`, and frees `t`. */
+/* Submits a transaction that has additions. Ends the outer call of `t`, and frees `t`. */
 void additions_submit(struct server *s, struct txn_call *t);
 
 #endif

@@ -25,7 +25,8 @@ static uint64_t peak_bytes(const struct server *s, struct txn_size size)
     return (COPIES - 1 + members) * size.bytes + STEP_BYTES * size.steps;
 }
 
-/* One that only reads stays on this node. */
+/* A transaction that only reads stays on this node, so only this node's memory limit counts for
+ * it. */
 int server_check_txn_size(const struct server *s, struct txn_size size, struct err *err)
 {
     const uint64_t needed = peak_bytes(s, size) * 100 / LIMIT_PERCENT;

@@ -50,8 +50,9 @@ static struct buf *results_of(struct kv_read *r)
 
 /* ---- a transaction that only reads ---- */
 
-/* A large one occupies the state machine's thread, which is then left to other work for as long. It is put aside for the
- * disk only once, because it would repeat all that work, and is not refused for the rest that it has caused itself. */
+/* Evaluates a transaction that only reads. A large one occupies the state machine's thread, which
+ * is then left to other work for as long. It is restarted for the disk only once, because it would
+ * repeat all its work, and it is not refused for the pause that it has caused itself. */
 static int evaluate_txn(struct kv_read *r, struct state *state, struct err *err)
 {
     static thread_local uint64_t rest_until_us;
@@ -138,7 +139,8 @@ static int evaluate_results(struct kv_read *r, struct state *state, struct err *
                        results_of(r), err);
 }
 
-/* The transaction has been applied, so a failure of the read must not become its error. */
+/* Ends a write's call with the results that have been read. The transaction has been applied, so a
+ * failure of the read must not become its error. */
 static void collected(void *server, struct api_call *inner, struct api_response *read)
 {
     struct collection *c = (struct collection *)inner;

@@ -43,7 +43,8 @@ struct write_limits {
     bool measuring;
 };
 
-/* A write waits for up to two syncs at the leader, and for one here. Members usually have the same kind of disk. */
+/* Returns the rules for the windows of forwarded writes. A write waits for up to two syncs at the
+ * leader, and for one here. Members usually have the same kind of disk. */
 static struct flow_rules forward_rules(const struct write_limits *l, uint64_t now_us)
 {
     const struct replica *replica = member_replica(l->server->member);
@@ -68,7 +69,8 @@ uint64_t write_limits_follow_leader(struct write_limits *l, uint64_t now_us)
     return l->leaders;
 }
 
-/* A node that is cut off gets no reply to its pre-votes, and its term does not rise. That shows before its requests time out. */
+/* Returns whether an election seems to be under way. A node that is cut off gets no reply to its
+ * pre-votes, and its term does not rise. Both signs show before its requests time out. */
 static bool sees_election(const struct write_limits *l, uint64_t grace_us, uint64_t now_us)
 {
     const struct member *member = l->server->member;
@@ -160,8 +162,9 @@ static bool has_applied_awaited(const struct write_limits *l)
     return l->server->site->applied(l->server->site) >= l->awaited_version;
 }
 
-/* Forwarded writes come back as appends, beside their replies. A follower whose link is as narrow as the others' would
- * therefore fall behind for as long as it forwards at the full rate, and could serve no reads. */
+/* Returns whether this follower may forward another write. Forwarded writes come back as appends,
+ * beside their replies. A follower whose link is as narrow as the others' would therefore fall
+ * behind for as long as it forwards at the full rate, and could serve no reads. */
 static bool forwards_more(const struct write_limits *l, const struct flow_window *w,
                           uint64_t now_us)
 {
@@ -279,7 +282,8 @@ void write_limits_scan_ends(struct write_limits *l)
     l->scans--;
 }
 
-/* The wait for the leader's own disk does not count. */
+/* Returns whether the entry was applied within APPLY_US. The wait for the leader's own disk does
+ * not count. */
 static bool was_quick(const struct server *s, raft_index index)
 {
     uint64_t us[API_WRITE_TIMINGS];

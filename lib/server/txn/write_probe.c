@@ -83,7 +83,8 @@ static void respond(struct kv_read *, struct api_response *)
 {
 }
 
-/* Any other failure says nothing about the write, which has its own checks. */
+/* Resumes the write after its probe, unless the probe has met damage, found no leader or timed out.
+ * Any other failure says nothing about the write, which has its own checks. */
 static void probed(void *server, struct api_call *inner, struct api_response *read)
 {
     struct server *s = server;

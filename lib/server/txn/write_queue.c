@@ -92,7 +92,7 @@ static bool is_large_forward(const struct kv_write *w)
     return w->class == WRITE_LARGE && w->call->request.caller.member;
 }
 
-/* The waiter has left the fair queue already. */
+/* Frees a waiter that has left the fair queue already, and returns its write. */
 static struct kv_write dismiss(struct write_queue *q, struct fair_item *item)
 {
     struct waiter *waiter = (struct waiter *)item;
@@ -107,7 +107,8 @@ static struct kv_write dismiss(struct write_queue *q, struct fair_item *item)
     return w;
 }
 
-/* The write of a client that has given up must not overtake that client's next one. */
+/* Returns whether the client has given up. Its write is then dropped, because it must not overtake
+ * that client's next one. */
 static bool is_abandoned(const struct api_call *call)
 {
     const struct api_responder *r = call->responder;
@@ -125,7 +126,8 @@ static void release(struct write_queue *q, struct fair_item *item)
         kv_write_resume(q->server, &w, deferred ? WRITE_NEW : WRITE_FIRST);
 }
 
-/* A write may be deferred again at once, so all are taken out first. */
+/* Resumes the deferred writes. A write may be deferred again at once, so all are taken out
+ * first. */
 static void release_deferred(struct write_queue *q)
 {
     TAILQ_HEAD(, fair_item) due = TAILQ_HEAD_INITIALIZER(due);
@@ -178,8 +180,9 @@ static void turn_due(void *queue)
 
 /* ---- entering the queue ---- */
 
-/* A member that forwards writes stands for all of its clients, whose connections only it knows. The burden
- * weighs a place in the queue and a byte by the parts of their bounds that they take. */
+/* Returns the write's item for the fair queue. A member that forwards writes stands for all of its
+ * clients, whose connections only it knows. The burden weighs a place in the queue and a byte by
+ * the parts of their bounds that they take. */
 static struct fair_item item_of(const struct kv_write *w, unsigned class)
 {
     const struct api_caller *caller = &w->call->request.caller;
@@ -206,7 +209,8 @@ static bool overflows(const struct write_queue *q)
            exceeds(q->stats.bytes, log.pending_bytes, budget_scaled(MEMBER_PENDING_BYTES));
 }
 
-/* Unlike most refusals, this one tells the client to pause. */
+/* Refuses a write because the queue is full. Unlike most refusals, this one tells the client to
+ * pause. */
 static void refuse_as_full(struct write_queue *q, struct api_call *call)
 {
     static const struct replica_answer full = {.code = ERR_OVERLOADED,
@@ -219,7 +223,8 @@ static void refuse_as_full(struct write_queue *q, struct api_call *call)
     server_fail_here(q->server, call, &e);
 }
 
-/* The end of a call may bring further writes, so the refusals follow once the queue is within its bound. */
+/* Refuses writes of the heaviest clients while the queue overflows. The end of a call may bring
+ * further writes, so the refusals follow once the queue is within its bound. */
 static void shed(struct write_queue *q, const struct fair_item *newcomer)
 {
     struct api_call **calls = nullptr;
@@ -246,7 +251,7 @@ static void enqueue(struct write_queue *q, const struct kv_write *w, unsigned cl
     }
     struct waiter *waiter = mem_alloc(sizeof(*waiter));
     *waiter = (struct waiter){.item = item_of(w, class), .write = *w, .number = ++q->arrivals};
-    waiter->write.stage = WRITE_FIRST; /* it is judged only when it is that */
+    waiter->write.stage = WRITE_FIRST; /* a waiter is judged only as the first of its class */
     waiter->write.cost = nullptr;
     fair_queue_add(q->fair, &waiter->item);
     RB_INSERT(waiters, &q->by_time, waiter);

@@ -26,7 +26,8 @@ enum write_stage {
 
 enum { WRITE_COST = 256 }; /* a write costs about as much as so many more bytes */
 
-/* Whoever keeps a write for later copies this. */
+/* A client's write on its way to the log. A function that keeps the write for later must copy this
+ * struct. */
 struct kv_write {
     struct api_call *call;
     enum write_stage stage;
@@ -44,7 +45,7 @@ struct kv_write {
 enum write_class write_class_of(const struct api_request *q);
 bool write_is_small(const struct api_request *q); /* by its size alone */
 struct kv_write kv_write_of(struct api_call *call, uint64_t deadline_us);
-/* Ends the call, now or later. */
+/* Continues the write from `stage`. Ends the call, now or later. */
 void kv_write_resume(struct server *s, const struct kv_write *w, enum write_stage stage);
 /* Defers a write that has failed, if it has had no effect and the cause may pass in time. Otherwise it ends the call. */
 void kv_write_failed(struct server *s, const struct kv_write *w, const struct api_error *e);

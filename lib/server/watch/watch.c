@@ -89,7 +89,8 @@ static bool has_joined_another(const struct watches *ws, const struct replica *r
            (ws->shards && !digest_equal(ws->shards->store, ws->shards->self));
 }
 
-/* A client that resumed at the other cluster, from a position of this one, would miss that one's first events. */
+/* Ends a watch whose position is from before this cluster joined another. A client that resumed at
+ * the other cluster, from a position of this one, would miss the other's first events. */
 static void end_void(struct watcher *w, kv_version from, const struct state_header *h)
 {
     watcher_end_compacted(w, from, MAX(from, MAX(h->floor, h->joined_version)) + 1,
@@ -146,8 +147,8 @@ struct state_scan watcher_keys(const struct watcher *w)
     return (struct state_scan){.start = w->feed->selection.low, .end = w->feed->selection.high};
 }
 
-/* Ending one watch can end others of its stream, so the refused ones are first moved to a list. Returns
- * whether there were any. */
+/* Ends the watches that the guard now refuses. Ending one watch can end others of its stream, so
+ * the refused ones are first moved to a list. Returns whether there were any. */
 static bool end_refused(struct watches *ws, bool only_native)
 {
     struct watchers refused = TAILQ_HEAD_INITIALIZER(refused);
@@ -172,7 +173,8 @@ static bool needs_rights(const struct watches *ws)
     return server_auth_enabled(ws->server) || exposure_is_closed(ws->server);
 }
 
-/* Ending one watch can also resume a refused one, which thereby leaves that list. */
+/* The check is repeated, because ending one watch can also resume a refused one, which thereby
+ * leaves the list of end_refused. */
 void watches_check_rights(struct watches *ws, bool only_evictions)
 {
     bool again = needs_rights(ws);
@@ -284,7 +286,8 @@ static void sweep_watcher(struct watcher *w, uint64_t now_us)
     }
 }
 
-/* Each watcher that is visited goes to the end of the list, so the next sweep continues with the others. */
+/* Sweeps `count` watchers of one API. Each watcher that is visited goes to the end of the list, so
+ * the next sweep continues with the others. */
 static void sweep_some(struct watchers *kind, uint64_t count, uint64_t now_us)
 {
     for (struct watcher *w; count > 0 && (w = TAILQ_FIRST(kind)) != nullptr; count--) {

@@ -57,8 +57,9 @@ static int select_keys(const struct api_watch *q, uint8_t space[WATCH_BOUND_BYTE
     return 0;
 }
 
-/* The watches of etcd's API share their streams, so only memory bounds them. A native watch counts as a connection, and an
- * eighth of those is left for other requests, such as the renewals of leases. */
+/* Fails if this node has no room for another watch. The watches of etcd's API share their streams,
+ * so only memory bounds them. A native watch counts as a connection, and an eighth of the
+ * connections is left for other requests, such as the renewals of leases. */
 static int check_space(const struct watches *ws, const struct api_watch *q, struct err *err)
 {
     const struct server_host *host = &ws->server->host;

@@ -172,7 +172,7 @@ void watcher_attach(struct watcher *w, const struct watch_selection *selection)
     enter_private(w, feed_new(selection));
 }
 
-/* A feed that a pass may be using is freed after that pass. */
+/* Takes a watcher out of its feed. A feed that a pass may be using is freed after that pass. */
 static void leave(struct watcher *w)
 {
     struct watch_feed *f = w->feed;

@@ -35,8 +35,8 @@
 
 enum {
     WATCH_PASS_SLICES = 1024,
-    WATCH_SHARES_BYTES =
-        8 << 20, /* divided among the slices, and again among the front ends' buffers */
+    /* The bytes that are divided among the slices, and again among the front ends' buffers. */
+    WATCH_SHARES_BYTES = 8 << 20,
     WATCH_SHARE_MIN_BYTES = 3 << 10,
     WATCH_HELD_BYTES = 32 << 20,    /* all queued events, apart from the largest */
     WATCH_PRIVATE_BYTES = 16 << 20, /* beyond this in private feeds, they read no large event */
@@ -157,9 +157,9 @@ struct watch_pass {
     int live_code;
     struct err err;
     kv_version version, floor, begun;
-    kv_version compacted,
-        compacted_by_request; /* floor_first_watchable, and the last TXN_COMPACT */
-    bool is_empty;            /* see join_is_possible */
+    /* The result of floor_first_watchable, and the version of the last TXN_COMPACT. */
+    kv_version compacted, compacted_by_request;
+    bool is_empty; /* see join_is_possible */
     /* A copy of the map if it has changed. No slice is read then, because the limits may be out of date. */
     struct shard_map *shards;
     bool expecting; /* the cluster is the target of a move, and may have been given the range */
@@ -196,8 +196,8 @@ struct watches {
     SLIST_HEAD(, watch_feed) unused; /* shared feeds without members, which are still in the tree */
 
     kv_version cut; /* the last one of any pass */
-    uint64_t cut_us,
-        began_us; /* when that pass ended, and when the last watcher began that far back */
+    /* When the pass of `cut` ended, and when the last watcher began that far back. */
+    uint64_t cut_us, began_us;
 
     size_t held_bytes, private_bytes;
     const struct watch_note *largest;
@@ -206,8 +206,8 @@ struct watches {
     struct replica_request request;
     enum watch_probe probe;
     bool probe_wanted;
-    uint64_t asked, indexed,
-        served; /* the last round that was requested, obtained, and read after */
+    /* The last round that was requested, obtained, and read after. */
+    uint64_t asked, indexed, served;
     uint64_t served_us;
     uint64_t doubt_us; /* when a confirmation became due; 0: none is */
     raft_index stored; /* the durable index when the commit index was last asked for */

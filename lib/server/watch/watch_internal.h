@@ -26,8 +26,8 @@ bool watches_probed(const struct watches *w, uint64_t round); /* this or a later
 /* Ends the watches whose users have lost the right to them. Those of etcd's API outlast evictions of logins. */
 void watches_check_rights(struct watches *w, bool only_evictions);
 struct watcher;
-struct state_scan watcher_keys(
-    const struct watcher *w); /* the bounds of the keys that it selects */
+/* Returns the bounds of the keys that the watcher selects. */
+struct state_scan watcher_keys(const struct watcher *w);
 /* Ends all watches, and refuses new ones, because the node is stopping. May be called again. */
 void watches_stop(struct watches *w);
 

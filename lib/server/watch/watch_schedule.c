@@ -21,9 +21,10 @@ static void copy_position(struct event_position *to, const struct event_position
     memcpy(to->key, from->key, from->key_len);
 }
 
-/* A feed whose last version is unfinished stays in the list, so that its watchers learn of the end of
- * that version even if no more of it matches. After an error, each watcher reads for itself, because
- * the error need not concern one whose position lies in the future. */
+/* Publishes the events of a pass to the feeds that it has touched. A feed whose last version is
+ * unfinished stays in the list, so that its watchers learn of the end of that version even if no
+ * more of it matches. After an error, each watcher reads for itself, because the error need not
+ * concern one whose position lies in the future. */
 static void publish_live(struct watches *ws, bool read, uint64_t now_us)
 {
     struct watch_pass *p = &ws->pass;
@@ -114,7 +115,8 @@ static bool choose_local(struct watches *ws)
     return any;
 }
 
-/* The state may be outdated, so a watch that it would send elsewhere goes on waiting. */
+/* Begins the waiting watches that this node's own state can serve. The state may be outdated, so a
+ * watch that it would send elsewhere goes on waiting. */
 static void begin_local(struct watches *ws, uint64_t now_us)
 {
     struct watchers chosen = TAILQ_HEAD_INITIALIZER(chosen);

@@ -83,7 +83,8 @@ static struct api_owner owner_of(const struct shard_map *map, const struct shard
                               .urls = slice_str(holder->urls)};
 }
 
-/* A watch that has begun ends with ERR_WRONG_SHARD even if only some of its keys have moved. */
+/* Ends a watch whose events another shard has. A watch that has begun ends with ERR_WRONG_SHARD
+ * even if only some of its keys have moved. */
 static void refer(struct watcher *w, const struct holders *h, kv_version version)
 {
     const struct shard_map *map = w->watches->shards;
