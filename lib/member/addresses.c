@@ -71,7 +71,9 @@ static void take_answer(struct member *me, const struct discovery_question *q,
     const bool has_answer = addresses_read_answer(me, result, &h, &heard);
     const bool is_apart =
         has_answer && discovery_is_apart(&me->discovery, h.id, q->url, &heard.incarnation);
-    /* A node without a leader has looked for its cluster there, so it accepts that verdict. */
+    /* The answer calls this node a copy. If its sender is apart (discovery_is_apart), only a node
+     * without a leader accepts that verdict, because such a node has looked for its cluster
+     * there. */
     if (has_answer && heard.reach == DISCOVERY_COPY && !q->request &&
         !(is_apart && member_leader(me))) {
         copies_objected(me, &h);

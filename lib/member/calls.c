@@ -18,7 +18,8 @@ static uint64_t age_of(uint64_t at_us, uint64_t now_us)
     return at_us == 0 ? FOUNDING_NEVER : now_us - at_us;
 }
 
-/* A gated member may have no history that would show a write. */
+/* Returns whether the cluster may have taken a write. A gated member counts as having one, because
+ * it may have no history that would show it. */
 static bool may_have_writes(const struct member *me)
 {
     const struct state_header *h = replica_header(me->replica);
@@ -30,7 +31,8 @@ static bool may_have_writes(const struct member *me)
             raft_configuration_latest(replica_raft(me->replica))->index > 1);
 }
 
-/* With --heal all, even a test may wipe a member. */
+/* Returns whether a test has set this environment variable. The variable is ignored with --heal
+ * all, because even a test may then wipe a member. */
 static bool test_says(const struct member *me, const char *variable)
 {
     const char *text = getenv(variable);
@@ -42,7 +44,9 @@ bool calls_address_is_new(const struct member *me)
     return test_says(me, "RAFTKV_TEST_NEW_ADDRESS");
 }
 
-/* Test suites found thousands of clusters at addresses that nobody calls, so they may wait only for a leader, or not at all. */
+/* Collects the facts for founding_judge, and returns its verdict. Test suites bootstrap thousands
+ * of clusters at addresses that nobody calls, so their nodes may wait only for a leader, or not at
+ * all. */
 enum founding_verdict calls_judge(const struct member *me)
 {
     const struct calls *c = &me->calls;
@@ -67,7 +71,8 @@ void calls_begin(struct member *me)
         me->calls.called_us = me->calls.began_us;
 }
 
-/* A request that was meant for another host can arrive here while a name still has that host's former address. */
+/* Returns whether the request's Host header names this node. A request that was meant for another
+ * host can arrive here while a name still has that host's former address. */
 static bool is_meant_for(const struct member *me, struct http_request *r)
 {
     const char *host = http_request_header(r, "Host", nullptr);

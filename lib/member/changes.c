@@ -150,7 +150,8 @@ static bool is_called(const struct member_address *a, const char *name, size_t l
     return a && (a->id == id || (strlen(a->name) == len && memcmp(a->name, name, len) == 0));
 }
 
-/* A node that is being removed remains a member until its removal is committed. */
+/* Finds a member in the committed configuration. A node that is being removed remains a member
+ * until its removal is committed. */
 static const struct member_address *find_leaving(const struct member *me, const char *name,
                                                  size_t len, raft_id id)
 {
@@ -440,7 +441,8 @@ static void newcomer_answered(void *argument, const struct http_result *result)
             code = code ? code : check_history(a, result, h.id, &err);
             for_good = code == ERR_CONFLICT;
             refusal.cause = err.cause;
-            /* The request may be an operator's, which has met the node's own. The node stops asking when it is refused. */
+            /* A displaced request may be repeated: it may be an operator's, which has collided with
+             * the node's own request to join. The node stops asking when it is refused. */
             refusal.retryable = err.cause == CAUSE_DISPLACED;
         }
         moved = code == 0 && addresses_moved(me, &h, a->node.url) && a->replaced == 0;

@@ -18,7 +18,7 @@ static constexpr uint32_t ask_ms = 2000;         /* as for a claim of discovery 
 static constexpr uint64_t claim_us = 3'000'000;  /* how often a copy repeats its claim */
 static constexpr uint64_t store_us = 10'000'000; /* how often the members' progress is stored */
 
-/* The latest leader that has called this node in its doubt. */
+/* The latest leader that has sent a request to this node while the node is in doubt. */
 struct caller {
     raft_term term;
     uint64_t since_us;
@@ -36,8 +36,8 @@ struct copies {
     bool stopped;
     bool moved;        /* the file does not have this node's address yet */
     bool doubts;       /* nothing shows yet that this directory is the member's */
-    bool stores_home;  /* the write in progress has it */
-    bool seeks_itself; /* it asks who is at its home, until it has had a leader */
+    bool stores_home;  /* the write in progress has this node's address */
+    bool seeks_itself; /* the node asks who is at its home, until it has had a leader */
     unsigned asked;    /* hellos in flight */
     uint64_t ask_due_us, store_due_us;
     uint64_t stored_layout; /* see layout_of */
@@ -96,7 +96,8 @@ static void store_if_due(struct copies *c, uint64_t now_us)
 
 /* ---- moves that count ---- */
 
-/* A node that is about to follow, to vote or to ask for either must remember the moves. Returns whether the file has them. */
+/* Stores the counted moves if they have changed, and returns whether the file has them. A node must
+ * remember the moves before it follows, votes, or asks others to do either. */
 static bool store_moves(struct copies *c)
 {
     const uint64_t moves = incarnation_moves_hash(&c->table.own);
@@ -108,7 +109,8 @@ static bool store_moves(struct copies *c)
     return moves == c->stored_moves;
 }
 
-/* A moved node follows a leader whether or not the log has its move. */
+/* Lets the moves of all members count, because a moved node follows a leader whether or not the log
+ * has its move. */
 static void count_moves(struct copies *c)
 {
     const struct raft_configuration *members =
@@ -146,7 +148,8 @@ static void say_copy(struct copies *c)
     log_error("copy of a member", "what=%s", log_quote(c->why, quoted, sizeof(quoted)));
 }
 
-/* A replica is ended by a restart, which only the file outlasts. */
+/* Records that this node is a copy of the member at `original`. A running replica is ended by a
+ * restart, so the finding is stored first: only the file outlasts the restart. */
 static void become_copy(struct copies *c, const char *original)
 {
     struct member *me = c->member;
@@ -178,7 +181,8 @@ void copies_objected(struct member *me, const struct hello *h)
 
 /* ---- this node may be a copy ---- */
 
-/* The code changes with the address and with the log that has come there, so an option that stays in a file does nothing later. */
+/* Returns the code with which an operator lets this node vote. The code changes with the address
+ * and with the log that has come there, so an option that stays in a file does nothing later. */
 static const char *vote_code(const struct copies *c, char out[HEX64_BYTES])
 {
     const uint64_t numbers[] = {c->table.arrived_at, c->table.own.arrived};
@@ -216,7 +220,9 @@ static raft_index durable_commit(const struct raft *raft)
     return MIN(raft_commit_index(raft), raft_durable_index(raft));
 }
 
-/* A new leader may not know the commit index, but all earlier commits precede its own entries. */
+/* Returns whether this node is a ready leader, or has the commits of its leader on disk, including
+ * one of the current term. A new leader may not know the commit index, but all earlier commits
+ * precede its own entries. */
 static bool has_caught_up(const struct copies *c)
 {
     const struct raft *raft = replica_raft(c->member->replica);
@@ -232,7 +238,9 @@ static void review_doubt(struct copies *c, uint64_t now_us)
     replica_set_doubted(c->member->replica, c->doubts, now_us);
 }
 
-/* A leader may be the only member that knows of this node. It then steps down within an election timeout. */
+/* Returns whether this node, which is in doubt, may accept a leader's request. Unless it has voted
+ * for that leader, it first waits for two election timeouts. The leader may be the only member that
+ * knows of this node, and then steps down within one timeout. */
 static bool may_follow(struct copies *c, const struct raft_message *m, uint64_t now_us)
 {
     const struct raft *raft = replica_raft(c->member->replica);
@@ -252,7 +260,7 @@ static bool may_follow(struct copies *c, const struct raft_message *m, uint64_t 
     return true;
 }
 
-/* A candidate of 0.5.0 would count the vote in full. */
+/* A node in doubt refuses its vote to a candidate of 0.5.0, which would count the vote in full. */
 bool copies_bar(struct member *me, const struct raft_message *m, const char *run)
 {
     const uint64_t now_us = clock_now_us();
@@ -331,7 +339,8 @@ static void ask(struct copies *c, const char *url)
     addresses_send_claim(c->member, q->url, true, ask_ms, answered, q);
 }
 
-/* A held node answers no probe, so not even a member of release 0.5.0 moves to it. */
+/* Sends a hello to the other members, and to this node's original or former address. A held node
+ * answers no probe, so not even a member of release 0.5.0 moves to it. */
 static void ask_members(struct copies *c)
 {
     const struct membership *m = stored_membership(&c->member->stored);
@@ -399,7 +408,8 @@ static void take_decision(struct copies *c, raft_index last)
              c->table.original);
 }
 
-/* The members must pass the check of certificates, or they would report a failure of TLS. */
+/* Holds this node out of its cluster, and logs why. The members' certificates must still be
+ * accepted, or the members would report a failure of TLS. */
 static void hold(struct copies *c, const struct membership *m)
 {
     struct member *me = c->member;
@@ -428,7 +438,9 @@ void copies_start(struct member *me)
     const raft_index last = MAX(s->last_index, s->snapshot_index);
     const uint64_t run = t->own.run;
     me->cluster_id = s->cluster_id;
-    /* Unrelated members of etcd have equal ids if they have the default flags, and a copy may be forced to stand alone. */
+    /* A lone member of raftkv-etcd ignores the file and its logged address. Unrelated members of
+     * etcd have equal ids if they have the default flags, and a copy may be forced to stand
+     * alone. */
     if (!me->dropin || m->configuration.count > 1)
         copy_table_decode(members_file_read(c->file), s->cluster_id, me->id, t);
     else
@@ -461,7 +473,9 @@ struct copy_table *copies_table(const struct member *me)
     return &me->copies->table;
 }
 
-/* If the node returned to its former address with the former file, the others would take it for outdated. */
+/* Encodes this node's incarnation, which names no commit index until the file has the new address.
+ * Otherwise, if the node returned to its former address with the former file, the others would take
+ * it for outdated. */
 const char *copies_incarnation(const struct member *me, char out[INCARNATION_BYTES])
 {
     struct incarnation own = me->copies->table.own;

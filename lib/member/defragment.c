@@ -26,8 +26,8 @@ enum {
     /* A call fails if it has made no progress for this long and the cause is known. That is shorter
      * than etcdctl's default timeout, so that the operator sees the cause. */
     DEFRAGMENT_STALL_US = 3000000,
-    DEFRAGMENT_UNEXPLAINED_US =
-        30000000, /* the same for a floor that stays without a known cause */
+    /* The same for a floor that stays without a known cause. */
+    DEFRAGMENT_UNEXPLAINED_US = 30000000,
 };
 
 enum defragment_stage { DEFRAGMENT_TRIMMING, DEFRAGMENT_REMOVING, DEFRAGMENT_SHRINKING };
@@ -79,7 +79,7 @@ raft_index defragment_shed(struct member *me, const struct machine_stats *m)
 
 /* ---- the events of a compaction's own version ---- */
 
-/* In a hello, it names a compaction. */
+/* The header with which a hello asks a member to complete the compaction at the given version. */
 static const char trim_header[] = "RaftKV-Trim";
 
 void defragment_told(struct member *me, const struct http_request *hello)
@@ -91,7 +91,8 @@ void defragment_told(struct member *me, const struct http_request *hello)
         replica_complete_compaction(me->replica);
 }
 
-/* The floor shows whether the request has had its effect. */
+/* Ignores the reply to a request to trim. The floor shows whether the request has had its
+ * effect. */
 static void ignore_reply(void *, const struct http_result *)
 {
 }
@@ -111,7 +112,8 @@ static void ask_to_trim(struct member *me, struct defragment_call *c, uint64_t n
 
 /* ---- calls ---- */
 
-/* Defragment concerns the last compaction that was committed when the call began. */
+/* Returns whether the history has been trimmed for this call. Defragment concerns the last
+ * compaction that was committed when the call began. */
 static bool is_trimmed(struct member *me, struct defragment_call *c, uint64_t now_us)
 {
     const struct state_header *h = replica_header(me->replica);

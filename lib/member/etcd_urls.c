@@ -39,11 +39,11 @@ struct etcd_urls_entry {
     raft_id id;
     char name[LIMIT_NAME_BYTES + 1];       /* in etcd's files; "": none */
     char given_name[GIVEN_NAME_BYTES + 1]; /* "": it is the same as in the log, or unknown */
-    char
-        url[ETCD_URLS_URLS_BYTES]; /* "": none; raftkv-etcd may have several, separated by commas */
-    struct hist *round_trips;      /* only in raftkv-etcd */
-    uint64_t asked_us;             /* when the question in flight was sent; 0: there is none */
-    uint64_t heard_us;             /* when the member last answered; 0: never */
+    /* Empty if there is no URL. raftkv-etcd may have several, separated by commas. */
+    char url[ETCD_URLS_URLS_BYTES];
+    struct hist *round_trips; /* only in raftkv-etcd */
+    uint64_t asked_us;        /* when the question in flight was sent; 0: there is none */
+    uint64_t heard_us;        /* when the member last answered; 0: never */
 };
 
 struct etcd_urls {
@@ -67,7 +67,8 @@ static const struct raft_configuration *members(const struct member *me)
     return raft_configuration_latest(replica_raft(me->replica));
 }
 
-/* A new member takes a free entry, or else that of a former member. Returns NULL if there is neither. */
+/* Returns the entry of a member. A new member takes a free entry, or else that of a former member.
+ * Returns NULL if there is neither. */
 static struct etcd_urls_entry *entry_for(const struct member *me, raft_id id)
 {
     struct etcd_urls_entry *unused = nullptr;
@@ -111,7 +112,8 @@ static void append_urls(struct buf *text, raft_id id, const char *urls)
     }
 }
 
-/* The order of the entries is arbitrary, and a restart would reverse it. The ids of the list therefore ascend. */
+/* Returns the entry with the next higher id, or NULL. The order of the entries is arbitrary, and a
+ * restart would reverse it. The ids of the list therefore ascend. */
 static const struct etcd_urls_entry *entry_after(const struct etcd_urls *r, raft_id id)
 {
     const struct etcd_urls_entry *next = nullptr;
@@ -237,7 +239,8 @@ static bool is_local(const char *url)
                                    strcmp(host, "localhost") == 0 || strcmp(host, "::1") == 0);
 }
 
-/* Members often advertise a loopback address beside the one that is of use to others. */
+/* Copies a client URL of the member, preferring one that is not local. Members often advertise a
+ * loopback address beside the one that is of use to others. */
 void etcd_urls_url_for_clients(const struct member *me, raft_id id, char url[LIMIT_URL_BYTES + 1])
 {
     const struct etcd_urls_entry *e = me->options.etcd ? entry_of(me, id) : nullptr;

@@ -114,7 +114,7 @@ static kv_version version_of(const struct export_call *x)
     return state_version(x->view->state);
 }
 
-/* `failure` is NULL after the last piece. */
+/* Ends the export's call. `failure` is NULL after the last piece. */
 static void end(struct export_call *x, const struct err *failure)
 {
     struct api_call *call = x->call;
@@ -204,8 +204,9 @@ static int describe_lack(kv_version needed, struct err *err)
                    needed);
 }
 
-/* A member that is behind has admitted the call by users that are older than the state which it has now
- * opened, and only that state shows a dense version. Returns whether the export goes on. */
+/* Authorizes the export again. A member that is behind has admitted the call by users that are
+ * older than the state which it has now opened, and only that state shows a dense version. Returns
+ * whether the export goes on. */
 static bool authorize_again(struct export_call *x)
 {
     struct err err;

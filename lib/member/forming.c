@@ -27,8 +27,8 @@ enum {
     FORMING_ASK_US = 100000,
     FORMING_ASK_NEW_US = 10000, /* founders at new addresses are started together, on one machine */
     FORMING_JOIN_US = 1000000,
-    FORMING_STANDBY_US =
-        10000000, /* a waiting node repeats --join, in case its name is free by now */
+    /* The interval at which a waiting node repeats --join, in case its name is free by now. */
+    FORMING_STANDBY_US = 10000000,
     FORMING_ASK_TIMEOUT_MS = 1000,
 };
 
@@ -50,7 +50,7 @@ struct forming {
     uint32_t peer_count; /* not counting this node */
     struct membership first;
     struct digest view;      /* zero until all peers have answered acceptably */
-    struct digest last_view; /* the latest one that was not zero */
+    struct digest last_view; /* the latest `view` that was not zero */
     bool writing;            /* the cluster is being written to raft.db */
     bool adopting;           /* it is an existing cluster, not a new one */
     struct disk_cluster work;
@@ -59,7 +59,7 @@ struct forming {
     bool forbidden;                       /* a member's call keeps it from founding the cluster */
     bool asks_caller;                     /* a hello to that member is in flight */
     uint64_t caller_due_us;               /* when the next one is sent */
-    char caller_url[LIMIT_URL_BYTES + 1]; /* where the last one went */
+    char caller_url[LIMIT_URL_BYTES + 1]; /* where the last such hello went */
     uint32_t calls;                       /* hellos and disk writes in flight */
     /* The message for a node whose name or address belongs to a member with another data
      * directory. */
@@ -431,7 +431,8 @@ static bool lists_id(const struct hello *h, raft_id id)
     return false;
 }
 
-/* The node never joins the caller's cluster as a further member, because no option has named that cluster. */
+/* Handles the answer of the member that has called this node. The node never joins the caller's
+ * cluster as a further member, because no option has named that cluster. */
 static void caller_answered(void *forming, const struct http_result *result)
 {
     struct forming *f = forming;
@@ -452,13 +453,15 @@ static void caller_answered(void *forming, const struct http_result *result)
         calls_forget_caller(me);
 }
 
-/* A node with --waiting has no other way to learn that it is a member which has lost its data. */
+/* Returns whether this node has --waiting, and knows of no loss of its data. Only a member's call
+ * can tell such a node that it is a member which has lost its data. */
 static bool is_unclaimed(const struct forming *f)
 {
     return f->member->options.standby && !f->lost[0];
 }
 
-/* The address may have been used by one cluster, and is now meant for another, so the nodes of --join come first. */
+/* Returns whether the member that has called this node must be asked. The address may have been
+ * used by one cluster, and is now meant for another, so the nodes of --join come first. */
 static bool needs_caller(const struct forming *f)
 {
     const struct member *me = f->member;

@@ -139,7 +139,8 @@ static bool is_open(const struct member *me)
     return not_open(me).cause == CAUSE_NONE;
 }
 
-/* A rollout that took such a learner for ready could stop a voter too early. etcd's tools have their own checks. */
+/* Returns whether this node is a learner that is to become a voter. A rollout that took such a
+ * learner for ready could stop a voter too early. etcd's tools have their own checks. */
 static bool awaits_promotion(const struct member *me)
 {
     const struct raft_member *self =

@@ -8,7 +8,9 @@
 static const char host_letters[] =
     "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789.-_:";
 
-/* Nothing else can be a name in a certificate, and a pattern must not pass for a host. */
+/* Returns the length of the host at the start of `text`, or 0 if the host is too long or has a
+ * character outside `host_letters`. No other text can be a name in a certificate, and a pattern
+ * must not pass for a host. */
 static size_t host_bytes(const char *text)
 {
     const size_t len = strspn(text, host_letters);

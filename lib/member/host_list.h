@@ -21,7 +21,8 @@ struct host_list {
     struct host_item items[HOST_LIST_MAX]; /* the oldest is first */
 };
 
-/* These two drop the oldest item of a full list. A URL without a host is ignored. */
+/* These two append an item, and drop the oldest item of a full list. A URL without a host is
+ * ignored. */
 void host_list_add(struct host_list *l, const struct host_item *item);
 void host_list_add_url(struct host_list *l, raft_id id, const char *url);
 void host_list_remove(struct host_list *l, uint32_t position);

@@ -40,7 +40,8 @@ static bool decode_hello(const struct http_result *result, struct hello *h)
            hello_decode(result->body, h, nullptr) == 0;
 }
 
-/* The hello must have used TLS, because only that shows that the answer is from the member in --join. */
+/* Learns the members' hosts from the answer to a hello. The hello must have used TLS, because only
+ * TLS shows that the answer is from the member in --join. */
 static void hosts_came(void *member, const struct http_result *result)
 {
     struct member *me = member;
@@ -114,8 +115,9 @@ static void ask_hello(struct member *me, http_done *done)
     peers_send_hello(me, asked_last(me), nullptr, JOINING_TIMEOUT_MS, done, me);
 }
 
-/* A node without a cluster may quote this node's last reason in its own. And a node cannot follow the advice for
- * clients, which is to give a token. */
+/* Returns the text that reports a refusal. Two messages are replaced: a node without a cluster may
+ * quote this node's last reason in its own, and a node cannot follow the advice for clients, which
+ * is to give a token. */
 static const char *reason_of(const struct api_error *e, bool by_member)
 {
     if (e->code == ERR_NO_LEADER && !by_member)
@@ -167,7 +169,8 @@ static void answered(void *member, const struct http_result *result)
     note_result(j, tls_failed ? LOG_WARN : LOG_INFO, why);
 }
 
-/* All nodes are asked at once, because one that is down must not delay an operator's command. */
+/* Asks the nodes of --join for the members' hosts. All are asked at once, because a node that is
+ * down must not delay an operator's command. */
 static void ask_for_hosts(struct member *me)
 {
     for (uint32_t i = 0; i < me->options.join_count; i++)
@@ -259,8 +262,9 @@ void joining_start(struct member *me, const struct replica_start *start)
         joining_note_membership(me, &start->memberships[i]);
 }
 
-/* A cluster of raftkv-node that has authentication adds no node without TLS. The log of a removed member may no longer
- * have the entries that list it. */
+/* Returns whether this node may not have its cluster's users yet. A cluster of raftkv-node that has
+ * authentication adds no node without TLS. The log of a removed member may no longer have the
+ * entries that list it. */
 bool joining_lacks_users(const struct member *me)
 {
     if (!me->options.tls && !me->options.etcd)

@@ -37,7 +37,8 @@ static const char *text_of(const struct listed_node *n, struct err *out)
     return out->text;
 }
 
-/* A node of another cluster may refuse this one's certificate, but it names its cluster in every response. */
+/* Returns what is wrong with a listed node, judging by its answer to a hello, or NULL. A node of
+ * another cluster may refuse this one's certificate, but it names its cluster in every response. */
 static const char *judge(struct member *me, const struct http_result *result)
 {
     const char *cluster =
@@ -65,7 +66,8 @@ static void answered(void *listed_node, const struct http_result *result)
                  log_quote(text_of(n, &text), quoted, sizeof(quoted)));
 }
 
-/* What answers at a member's address is reported by peer_errors.c. */
+/* Returns whether `url` is the address of a member or of this node. Such addresses are skipped
+ * here, because peer_errors.c reports what answers at them. */
 static bool is_members_url(const struct member *me, const char *url)
 {
     const struct membership *m = replica_membership(me->replica);

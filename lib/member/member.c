@@ -23,8 +23,8 @@ enum { MEMBER_SECOND_US = 1000000 };
 
 /* ---- fatal errors ---- */
 
-/* ERR_CORRUPT also stands for files that are intact but belong elsewhere, and for etcd's own files, which the salvage
- * cannot read. Those have other causes, or none. */
+/* Only damage gets advice. ERR_CORRUPT also stands for files that are intact but belong elsewhere,
+ * and for etcd's own files, which the salvage cannot read. Those have other causes, or none. */
 const char *member_damage_advice(const struct err *err)
 {
     if (err->code != ERR_CORRUPT ||

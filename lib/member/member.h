@@ -46,8 +46,9 @@ struct member_etcd {
     /* What automatic compaction keeps. At most one is not 0. */
     uint64_t retain_ms, retain_revisions;
     enum member_status_access status_access;
-    const char
-        *name; /* as it was given; the member's own has only the characters that the log allows */
+    /* The name as it was given. The member's own name has only the characters that the log
+     * allows. */
+    const char *name;
 };
 #define MEMBER_ETCD_FOLDER "raftkv"
 
@@ -110,7 +111,8 @@ struct member_clients {
     void (*applying)(void *self, struct entry *const *entries, size_t count);
     /* Reports entries that the state machine has applied, after the replica has seen them. */
     void (*applied)(void *self, const struct replica_applied_entry *results, size_t count);
-    /* Somebody may have lost a right. It precedes everything that follows from later entries. `revoked` is as in struct machine_apply. */
+    /* Called when a user may have lost a right, and before any callback that follows from later
+     * entries. `revoked` is as in struct machine_apply. */
     void (*rights_changed)(void *self, const struct state_header *header, struct slice revoked);
     /* The state machine restarts from the state at `index`, at startup or after a snapshot. */
     void (*state_replaced)(void *self, raft_index index);
@@ -182,13 +184,14 @@ struct disk *member_disk(const struct member *me);
 /* NULL unless faults are enabled */
 struct faults *member_faults(const struct member *me);
 bool member_paused(const struct member *me); /* by an injected fault */
-struct link member_link(
-    const struct member *me); /* for the leader, and the leaders of other clusters */
+/* Returns the link to the leader, and to the leaders of other clusters. */
+struct link member_link(const struct member *me);
 /* The restore that created this cluster, if any. */
 const struct kv_restored *member_restored(const struct member *me);
 uint64_t member_started_us(const struct member *me);
 bool member_stopping(const struct member *me);
-bool member_seeks_original(const struct member *me); /* it has moved, and has no replica yet */
+/* Returns whether this node has moved, and has no replica yet. */
+bool member_seeks_original(const struct member *me);
 void member_routes(struct member *me, struct http_routes *out);
 
 /* ---- the cluster ---- */

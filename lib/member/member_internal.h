@@ -191,14 +191,15 @@ struct format_gate *upgrade_gate_new(void);
 /* Returns whether a change of members is in progress, or has replaced the configuration `since`. */
 bool upgrade_members_changed(const struct member *me, raft_index since);
 void upgrade_hello_headers(const struct member *me, struct reply *reply);
-/* These two judge a node by its answer to a hello. The second refuses one that could not read this cluster's log. */
 /* Lowers the format of a new cluster to that of the node which has answered, even if that is silent later. */
 void upgrade_note_founder(struct member *me, const struct http_result *hello);
-uint64_t upgrade_known_format(const struct http_result *hello); /* the latest that it reads */
+/* Returns the latest format that the node which has answered can read. */
+uint64_t upgrade_known_format(const struct http_result *hello);
+/* Refuses a node whose answer to a hello shows that it could not read this cluster's log. */
 int upgrade_judge_newcomer(const struct member *me, const struct http_result *hello,
                            const char *url, struct err *err);
 bool upgrade_awaited(const struct member *me);         /* the member is gated */
-const char *upgrade_describe(const struct member *me); /* why that is so */
+const char *upgrade_describe(const struct member *me); /* why the member is gated */
 void upgrade_turn(struct member *me, uint64_t now_us); /* before replica_turn() */
 /* Takes the replica's answer, and returns true, if the request is the upgrade's. */
 bool upgrade_answered(struct member *me, struct replica_request *r, const struct replica_answer *a);
@@ -343,9 +344,11 @@ void addresses_send_claim(struct member *me, const char *url, bool guesses, uint
 /* Returns false unless a node of this cluster has answered a hello. `heard` borrows from `h`. */
 bool addresses_read_answer(const struct member *me, const struct http_result *result,
                            struct hello *h, struct discovery_hello *heard);
-/* Returns false if the sender of a Raft message or a snapshot may be a copy of the member `from`. */
+/* The message of the refusal that follows when addresses_admit returns false. */
 #define ADDRESSES_DOUBT                                                                            \
     "this node has not verified that the sender is that member, and no copy of it"
+/* Returns false if the sender of a Raft message or a snapshot may be a copy of the member
+ * `from`. */
 bool addresses_admit(struct member *me, struct http_request *r, raft_id from);
 void addresses_start(struct member *me); /* called as soon as there is a replica */
 /* Copies the addresses that this node lists in its answer to a hello, and returns their number. */
@@ -357,7 +360,7 @@ bool addresses_leader_missed(const struct member *me);
 void addresses_membership(struct member *me, const struct membership *m);
 void addresses_poll(struct member *me, uint64_t now_us);
 void addresses_turn(struct member *me, uint64_t now_us);
-void addresses_greet_members(struct member *me); /* sends each a hello now */
+void addresses_greet_members(struct member *me); /* sends each member a hello now */
 void addresses_state(struct member *me);         /* called when the leader may have changed */
 /* Handles a hello in which a member announces its address. Returns true if this function answers
  * the request, now or later, and false if the caller must. */

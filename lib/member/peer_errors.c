@@ -21,8 +21,8 @@ enum {
     /* The minimum interval between identical log lines. /health also reports a refusal by this
      * node for this long. */
     PEER_ERRORS_AGAIN_US = 60000000,
-    PEER_ERRORS_TLS_US =
-        10000000, /* how long a failure of TLS is reported if no hello follows it */
+    /* How long a failure of TLS is reported if no hello follows it. */
+    PEER_ERRORS_TLS_US = 10000000,
 };
 
 /* A refused Raft message. */
@@ -132,8 +132,9 @@ void peer_errors_heard(struct member *me, raft_id by, int code, const struct pee
 
 /* ---- TLS ---- */
 
-/* Hellos reveal these failures, because every member sends them to all others. A node
- * answers a hello with one of these errors only if its TLS settings refuse the sender. */
+/* Notes whether a hello to the member `to` has failed because of TLS. Hellos reveal such failures,
+ * because every member sends them to all others. A node answers a hello with one of the errors
+ * below only if its TLS settings refuse the sender. */
 void peer_errors_tls(struct member *me, raft_id to, const char *url,
                      const struct http_result *result)
 {

@@ -20,7 +20,8 @@ struct peer_urls {
     bool closed;
 };
 
-/* The groups of former members are left out, so that they do not accumulate. */
+/* Returns whether a group of URLs is listed. The groups of former members are left out, so that
+ * they do not accumulate. */
 static bool is_listed(const struct member *me, const struct url_group *group)
 {
     const struct membership *m = member_has_replica(me) ? replica_membership(me->replica) : nullptr;

@@ -127,8 +127,8 @@ static void refuse_stranger(struct member *me, struct http_request *r, const str
            me->site.cluster, me->options.name, cluster);
 }
 
-/* A member that has lost its log, or may be a copy, is not heard from, as if it were down. Returns true if it has refused
- * the request. */
+/* Refuses the request, and returns true, if this member has lost its log or may be a copy. The
+ * others must treat such a member as if it were down. */
 static bool is_absent(struct member *me, struct http_request *r)
 {
     if (member_state(me) == MEMBER_LOG_LOST)
@@ -210,7 +210,8 @@ static void serve_message(void *member, struct http_request *r, struct slice)
     raft_id leader = 0;
     bool tells = false;
     raft_index configuration_index = 0, kept = 0, delay_ms = 0;
-    r->received_us = clock_now_us(); /* PEER_HELD_HEADER must not count the body's way here */
+    /* PEER_HELD_HEADER must not include the time that the body took to arrive. */
+    r->received_us = clock_now_us();
     int code = peer_message_decode(r->body, &m, &err);
     http_request_drop_body(r); /* free it now, because the reply to an append waits for the disk */
     if (code != 0) {
@@ -400,9 +401,10 @@ static raft_index removal_of(const struct member *me, raft_id id)
     return listed || raft_leader(raft) == 0 ? 0 : committed->index;
 }
 
-/* A certificate that lacks only a member's host gives no rights. But a newcomer must learn the members' hosts, in order
- * to accept the leader that adds it, and a removed member must learn of its removal. An empty node notes the call of
- * such a host, and may then ask it whether that is this node's cluster. */
+/* Amends the refusal of a hello from an unknown host. A certificate that lacks only a member's host
+ * gives no rights. But a newcomer must learn the members' hosts, in order to accept the leader that
+ * adds it, and a removed member must learn of its removal. An empty node notes the call of such a
+ * host, and may then ask it whether that is this node's cluster. */
 static void hello_refused(void *member, struct http_request *r, struct api_error *e,
                           struct reply *reply)
 {

@@ -5,9 +5,8 @@
 #include "lib/member/snapshots_internal.h"
 #include "lib/store/repair/damaged_files.h"
 
-enum {
-    SNAPSHOT_STOP_US = 50000
-}; /* the interval for repeating the cancellation of the thread's work */
+/* The interval for repeating the cancellation of the thread's work. */
+enum { SNAPSHOT_STOP_US = 50000 };
 
 /* ---- the helper thread ---- */
 

@@ -102,7 +102,8 @@ static void reply_refusal(struct member *me, struct http_request *request, int c
     }
 }
 
-/* A refusal that is `repeated` every few seconds is logged only the first time. */
+/* Ends a transfer that this node refuses. A refusal that is `repeated` every few seconds is logged
+ * only the first time. */
 static void refused(struct snapshots *s, bool repeated)
 {
     struct snapshot_receive *r = &s->receive;
@@ -170,7 +171,8 @@ static void cleared(void *argument)
     s->receive.stage = RECEIVE_IDLE; /* the helper thread writes the next chunk after that */
 }
 
-/* The sender repeats the request that is refused here. */
+/* Deletes the damaged state to make room for a snapshot. The sender repeats the request that is
+ * refused here. */
 static void clear(struct snapshots *s)
 {
     struct member *me = s->member;

@@ -481,7 +481,8 @@ static raft_id repaired_member(const struct snapshots *s)
     return 0;
 }
 
-/* The core knows nothing of this snapshot, and keeps sending entries. The member repeats its request until it has one. */
+/* Serves a damaged member's request for a snapshot. The core knows nothing of this snapshot, and
+ * keeps sending entries. The member repeats its request until it has one. */
 void snapshots_serve_repair(struct member *me, struct http_request *r)
 {
     const struct raft *raft = replica_raft(me->replica);
@@ -517,8 +518,8 @@ static unsigned long long mib_above(uint64_t bytes)
     return (bytes >> 20) + 1;
 }
 
-/* The receiver would accept the snapshot with less free space than this message asks for, but
- * could then accept no writes. */
+/* Describes a receiver's lack of disk space, and the remedies. The receiver would accept the
+ * snapshot with less free space than this message asks for, but could then accept no writes. */
 static void describe_no_space(const struct snapshot_send *send, bool spare, struct buf *out)
 {
     const char *name = member_name_of(send->snapshots->member, send->peer);

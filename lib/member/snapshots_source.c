@@ -91,7 +91,8 @@ static void released(struct work *w)
     mem_free(w);
 }
 
-/* A held file is closed on the helper thread, after the reads that are already queued there. */
+/* Gives up the snapshot that this node has for sending. A held file is closed on the helper thread,
+ * after the reads that are already queued there. */
 static void drop(struct snapshots *s)
 {
     if (s->held) {
@@ -202,8 +203,9 @@ void snapshots_source_reuse(struct snapshots *s)
     done_post_one(s->member->done, &s->take);
 }
 
-/* ERR_AGAIN means that a reader blocked the checkpoint. The attempt is repeated right after the
- * next flush, when no reader does so unless a backup is being fetched. */
+/* Continues once the state has been opened for a snapshot. ERR_AGAIN means that a reader blocked
+ * the checkpoint. The attempt is repeated right after the next flush, when no reader does so unless
+ * a backup is being fetched. */
 static void opened(struct work *w)
 {
     struct snapshots *s = (struct snapshots *)((char *)w - offsetof(struct snapshots, opened.work));

@@ -197,7 +197,8 @@ static raft_index stored_by_all(const struct member *me, raft_index index)
     return index;
 }
 
-/* A roll stops the log for about seven syncs, so a slow disk gets larger segments. */
+/* Returns the size that segments of the log should have. A roll stops the log for about seven
+ * syncs, so a slow disk gets larger segments. */
 static uint64_t wanted_segment_bytes(const struct member *me, uint64_t now_us)
 {
     constexpr uint64_t step_us = 8000;
@@ -290,7 +291,8 @@ static void say_small(struct member *me)
     }
 }
 
-/* A linked state may lie on a fuller disk than the data directory. */
+/* Measures the free space for the state. A linked state may lie on a fuller disk than the data
+ * directory. */
 static int free_for_state(const struct member *me, uint64_t *bytes)
 {
     const int code = data_dir_free_bytes(me->dir, bytes, nullptr);

@@ -128,7 +128,8 @@ static void replica_limits(const struct member *me, struct replica_options *o)
     };
 }
 
-/* Without its list of founders, a node that later loses its log can only join. */
+/* Deletes the file with the list of founders. Without that list, a node that later loses its log
+ * can only join. */
 static void forget_founders(const struct member *me)
 {
     const char *path = me->options.founders_file;
@@ -328,7 +329,8 @@ static int drop_damage(struct member *me, struct err *outcome)
     return code;
 }
 
-/* `err` has the damage, and keeps it if no remedy applies. Any other failure is no reason to give up the log. */
+/* Tries the remedies for a damaged log. `err` has the damage, and keeps it if no remedy applies.
+ * Any other failure is no reason to give up the log. */
 static int repair_log(struct member *me, struct log_store_state *s, struct err *err)
 {
     static int (*const remedies[])(struct member *, struct err *) = {correct_log, drop_damage};

@@ -46,8 +46,9 @@ struct probed_peer {
     struct rate_test test;
     uint64_t piece_bytes, piece_sent_us; /* the former is 0 unless a piece is in flight */
     struct timing_row row;               /* its id is 0 if there is none */
-    uint64_t
-        memory_limit; /* 0: unknown; it outlasts the row, because an absent member gets the same entries later */
+    /* The peer's memory limit, or 0 if it is unknown. It outlasts the row, because an absent member
+     * gets the same entries later. */
+    uint64_t memory_limit;
 };
 
 struct timings {
@@ -144,8 +145,8 @@ static uint64_t tested_rate(struct timings *t, uint64_t now_us)
     return highest;
 }
 
-/* The others learn at once of anything that changes the fault tolerance, and of a link that has become slow, because such a
- * link is seldom probed. */
+/* Updates this member's row, and the table. The others learn at once of anything that changes the
+ * fault tolerance, and of a link that has become slow, because such a link is seldom probed. */
 static void update_table(struct timings *t, uint64_t now_us)
 {
     const struct replica *replica = t->member->replica;
@@ -300,7 +301,8 @@ bool timings_answer(struct timings *t, struct http_request *r)
                                 ? find_peer(t, row.id)
                                 : nullptr;
     if (p) {
-        /* It has returned, or it has just found that its link to this member works again. */
+        /* Hasten the next probe of a link that is down if the peer has returned, or has just found
+         * that its own link to this member works again. */
         p->hastened |= p->meter.state == LINK_DOWN && (p->row.id == 0 || is_news(&p->row, &row));
         p->row = row;
         p->memory_limit = memory_limit_in(text);
@@ -352,7 +354,8 @@ static uint64_t processor_time_us(void)
     return (uint64_t)used.tv_sec * 1000000 + (uint64_t)used.tv_nsec / 1000;
 }
 
-/* Returns for how long the computation was held up. Its steps are counted, because a simulated clock may stand still. */
+/* Computes for `work_us`, and returns for how long the computation was held up. The steps are
+ * counted too, because a simulated clock may stand still. */
 static uint64_t compute_for(uint64_t work_us)
 {
     enum { STEPS_A_US = 50, STEP_MAX_US = 1000 };
@@ -366,7 +369,7 @@ static uint64_t compute_for(uint64_t work_us)
     return delay_us;
 }
 
-/* Returns the time at its end. */
+/* Runs a processor test if one is due, and returns the time afterwards. */
 static uint64_t test_processor(struct timings *t, uint64_t now_us)
 {
     const uint64_t rate =

@@ -44,7 +44,8 @@ struct tls_names {
 
 /* ---- the rules ---- */
 
-/* This node, its options, the four lists, two addresses of each member, and the members of other clusters. */
+/* The most rules: for this node, its options, the four lists of hosts, two addresses of each
+ * member, and the members of other clusters. */
 enum {
     RULES_MAX = 1 + MEMBER_JOIN_MAX + MEMBER_NAMES_MAX + 4 * HOST_LIST_MAX +
                 (4 + SHARD_CLUSTERS_MAX) * RAFT_MEMBERS_MAX
@@ -94,7 +95,8 @@ static void add_other_clusters(struct rules *r, const struct member *me)
     add_urls(r, me->names->shard_urls ? me->names->shard_urls : "");
 }
 
-/* Either list may be older than a removal. */
+/* Adds the hosts in `l` as members' hosts, except those of removed members, because the list may be
+ * older than a removal. */
 static void add_unless_removed(struct rules *r, const struct host_list *l,
                                const struct tls_names *n)
 {
@@ -141,7 +143,9 @@ static bool hosts_count(const struct member_options *o)
     return covered;
 }
 
-/* The machine of a removed member may be in use again, even where its host is not what identifies it. */
+/* Adds the rules that refuse the hosts of removed members, except hosts that are in use. The
+ * machine of a removed member may be in use again, even where its host is not what identifies
+ * it. */
 static void add_removed(struct rules *r, const struct member *me, const struct membership *m)
 {
     const struct host_list *removed = &me->names->removed;
@@ -156,7 +160,9 @@ static void add_removed(struct rules *r, const struct member *me, const struct m
     mem_free(used);
 }
 
-/* The options may name a host that a member has left. A member learns the present hosts by calling those in the options. */
+/* Adds the hosts of --cluster and --join. They have a member's rights only until this node is a
+ * member or knows a leader, because the options may name a host that a member has left. They may
+ * still be called, because a member learns the present hosts from them. */
 static void add_seeds(struct rules *r, const struct member *me, const struct membership *m)
 {
     const struct member_options *o = &me->options;
@@ -203,7 +209,8 @@ static void store_removed(struct member *me, bool succeeded)
         members_file_write(me->names->file, me->names->removed_text);
 }
 
-/* A host that a member uses again is forgotten, so that a newcomer is not taught to refuse its leader. */
+/* Prunes the list of removed hosts, and stores it. A host that a member uses again is forgotten, so
+ * that a newcomer is not taught to refuse its leader. */
 static void settle_removed(struct member *me)
 {
     struct tls_names *n = me->names;
@@ -217,7 +224,8 @@ static void settle_removed(struct member *me)
     store_removed(me, true);
 }
 
-/* A full list takes nothing from others, or the members would pass their oldest items around for ever. */
+/* Adds the removed hosts that another member has named in a hello. A full list takes nothing from
+ * others, or the members would pass their oldest items around for ever. */
 void tls_names_removed_told(struct member *me, const char *text)
 {
     struct tls_names *n = me->names;
@@ -237,7 +245,9 @@ const char *tls_names_removed_text(const struct member *me)
     return me->names->removed.count > 0 ? me->names->removed_text : nullptr;
 }
 
-/* A newcomer skips the removals before its addition, because the log that follows may add those hosts again. */
+/* Takes over a committed configuration, and notes the hosts of the members that it removes. A
+ * newcomer skips the removals before its addition, because the log that follows may add those hosts
+ * again. */
 static void follow_commit(struct member *me, const struct raft_configuration *c)
 {
     struct tls_names *n = me->names;
@@ -267,7 +277,8 @@ static bool is_settled(const struct member *me)
            raft_configuration_find(raft_configuration_latest(raft), me->id);
 }
 
-/* A member that was away would otherwise refuse a leader that has joined in the meantime, and so
+/* Accepts the hosts that another node has named as members' hosts, unless this node is settled. A
+ * member that was away would otherwise refuse a leader that has joined in the meantime, and so
  * never receive the entry that names it. So would a node that is new or has lost its data. */
 static void report(struct member *me, const struct host_list *list)
 {

@@ -4,7 +4,7 @@
 
 #include "lib/member/member.h"
 
-/* Both headers have the text of host_list.h. */
+/* The values of these headers are lists in the format of host_list.h. */
 #define MEMBER_HOSTS_HEADER  "RaftKV-Hosts"   /* in the refusal of a hello from an unknown host */
 #define REMOVED_HOSTS_HEADER "RaftKV-Removed" /* in a hello that claims an address */
 

@@ -42,8 +42,8 @@ struct format_gate *upgrade_gate_new(void)
 
 enum {
     UPGRADE_ASK_MS = 2000,
-    UPGRADE_EXPECTED_US =
-        4000000, /* requests wait for the switch this long from the first leader on */
+    /* Requests wait for the switch until this long after a leader was first known. */
+    UPGRADE_EXPECTED_US = 4000000,
 };
 
 struct upgrade_question {
@@ -85,7 +85,8 @@ uint64_t upgrade_known_format(const struct http_result *hello)
     return format_in(hello, FORMAT_HEADER);
 }
 
-/* raftkv-etcd 0.5.0 does not send this header. */
+/* A founder without NEW_FORMAT_HEADER, such as raftkv-etcd 0.5.0, counts as one of
+ * STATE_FORMAT_SERVED. */
 void upgrade_note_founder(struct member *me, const struct http_result *hello)
 {
     const uint64_t format = MAX(format_in(hello, NEW_FORMAT_HEADER), STATE_FORMAT_SERVED);
@@ -182,7 +183,8 @@ bool upgrade_members_changed(const struct member *me, raft_index since)
            replica_membership(me->replica)->configuration.index != since;
 }
 
-/* A gated leader may have a switch in the part of its log that it has yet to apply. */
+/* Returns whether this node is a gated leader that may propose the switch. The part of its log that
+ * it has yet to apply may contain a switch already. */
 static bool may_switch(const struct member *me)
 {
     const struct raft *raft = replica_raft(me->replica);
@@ -210,7 +212,8 @@ static void decide(struct upgrade *u)
     }
 }
 
-/* This node would otherwise lead without serving. The others can elect a leader that serves them. */
+/* Stops this node because the member `outdated` prevents the switch. This node would otherwise lead
+ * without serving, whereas the others can elect a leader that serves them. */
 static void give_up(struct upgrade *u, const struct member_address *outdated)
 {
     err_set(&u->obstacle, ERR_LOCKED,
@@ -332,7 +335,8 @@ static void leader_answered(void *member, const struct link_reply *reply)
     memcpy(gate->why, why, sizeof(why));
 }
 
-/* A leader of 0.5.0 switches only on request. One of this release has had its time by now, and would refuse. */
+/* Asks the leader to switch the format. A leader of 0.5.0 switches only on request. A leader of
+ * this release has had time to switch by now, and would refuse. */
 static void ask_leader(struct member *me, const struct member_address *leader)
 {
     char user[ROUTE_USER_BYTES];

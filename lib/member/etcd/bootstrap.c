@@ -228,7 +228,8 @@ static bool has_our_cluster(const struct dropin *d, const struct surveyed *s)
             (theirs.hi == d->cluster.hi && cluster_attempt(theirs) >= d->origin.attempt));
 }
 
-/* etcd's files name the member. Without them it is the one at a URL of this node. */
+/* Returns this node's member in the hello's list, or NULL. etcd's files name the member. Without
+ * them it is the one at a URL of this node. */
 static const struct member_address *place_in(const struct dropin *d, const struct hello *h)
 {
     const struct member_address *self = membership_by_id(&d->founders, d->id);
@@ -370,8 +371,9 @@ static bool may_found(struct dropin *d)
     return verdict == FOUNDING_ALLOWED;
 }
 
-/* Only a leader is sure to know every claim. Without one, a majority of the founders has to suffice, because
- * the cluster may need this node for its first election. */
+/* Decides how this node starts, from the answers of the survey. Only a leader is sure to know every
+ * claim. Without one, a majority of the founders has to suffice, because the cluster may need this
+ * node for its first election. */
 void bootstrap_surveyed(struct dropin *d)
 {
     const struct surveyed *end = d->surveyed + d->surveyed_count;

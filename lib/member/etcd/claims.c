@@ -23,7 +23,8 @@ static bool may_change(const struct dropin *d)
            !upgrade_awaited(d->member) && !d->member->held_changes;
 }
 
-/* etcd allows two members to have the same name. The second one then has its id appended. */
+/* Writes a member's name into the log. etcd allows two members to have the same name. The second
+ * one then has its id appended. */
 static void write_name(struct dropin *d, raft_id id, const char *name)
 {
     struct replica *replica = d->member->replica;
@@ -67,8 +68,9 @@ void claims_surveyed(struct dropin *d)
     }
 }
 
-/* A node of an earlier release stores entries before it finds that it cannot apply them. In between it would be
- * promoted, and its exit could then cost the majority. */
+/* The log is withheld from a learner that no node has claimed. A node of an earlier release stores
+ * entries before it finds that it cannot apply them. In between it would be promoted, and its exit
+ * could then cost the majority. */
 bool dropin_withholds_log(const struct member *me, raft_id id)
 {
     const struct member_address *a =

@@ -84,7 +84,8 @@ static void end_stage(struct dropin *d, enum state_stage next, kv_version openin
                                  .opening_version = opening_version});
 }
 
-/* The copy may have been taken a little beyond etcd's revision, by versions without events. */
+/* Opens the converted cluster. The copy may have been taken a little beyond etcd's revision, by
+ * versions without events. */
 static void open_converted(struct dropin *d)
 {
     const struct etcd_image_facts *f = etcd_image_facts(d->reading.image);
@@ -201,7 +202,7 @@ static void read_record(struct dropin *d)
     machine_post_read(d->member->machine, &d->read);
 }
 
-/* ---- each turn ---- */
+/* ---- each loop iteration ---- */
 
 static void lead(struct dropin *d)
 {

@@ -49,7 +49,7 @@ void directory_seal_text(uint64_t serial, char out[SEAL_BYTES])
 
 #define SERIAL_UNREADABLE UINT64_MAX
 
-/* `*serial` is 0 if the file is missing, or is no seal. */
+/* Reads the serial number of a seal. `*serial` is 0 if the file is missing, or is no seal. */
 static int read_seal(const char *data_dir, const char *name, uint64_t *serial, struct err *err)
 {
     char path[PATH_MAX], text[SEAL_BYTES] = "";
@@ -131,8 +131,9 @@ static void add_no_buckets(struct bolt_writer *, void *)
 {
 }
 
-/* Release 0.5.0 kept this file in member/snap/db, so backup jobs have copies of it. Only the very bytes count, because
- * an offline defragmentation leaves another blank database in a new directory. */
+/* Returns whether the snapshot folder has the blank database that release 0.5.0 kept in
+ * member/snap/db, of which backup jobs have copies. Only identical bytes count, because an offline
+ * defragmentation leaves another blank database in a new directory. */
 static bool has_placeholder(const char *data_dir)
 {
     char folder[PATH_MAX];

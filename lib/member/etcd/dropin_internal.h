@@ -165,8 +165,8 @@ struct dropin {
     bool entering, founds; /* the decision has been made */
     struct disk_cluster write;
 
-    struct membership
-        contacts; /* of a node that joins: the founders, and the members that they list */
+    /* For a node that joins: the founders, and the members that they list. */
+    struct membership contacts;
     struct surveyed surveyed[RAFT_MEMBERS_MAX];
     uint32_t surveyed_count, unanswered;
     char statement[128];

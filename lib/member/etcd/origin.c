@@ -275,8 +275,9 @@ int origin_verify(struct dropin *d, struct err *err)
     }
     if (code != 0)
         return err_copy(err, code, &why);
+    /* This node can no longer supply etcd's log, so it reports no end of that log. */
     if (found.fingerprint == 0 || d->origin.opened)
-        d->origin.tip = (struct log_tip){}; /* it can no longer supply that log */
+        d->origin.tip = (struct log_tip){};
     if (d->origin.opened) {
         origin_seal(d);
         return 0;

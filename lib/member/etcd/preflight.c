@@ -52,7 +52,8 @@ static void judge_settings(struct verdict *v)
     }
 }
 
-/* The others reach this member at the URL that etcd has stored, whatever the flags say. */
+/* Checks that clients and other members would accept this member's certificates. The others reach
+ * this member at the URL that etcd has stored, whatever the flags say. */
 static void judge_certificates(struct verdict *v)
 {
     const struct member_etcd *o = v->p->options;

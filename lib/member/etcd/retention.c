@@ -97,7 +97,7 @@ static bool take_sample(struct dropin *d, uint64_t interval_us, uint64_t now_us)
     return true;
 }
 
-/* A compaction is left out unless a key has changed since. */
+/* Proposes a compaction up to `version`, unless no key has changed since the last compaction. */
 static void compact(struct dropin *d, kv_version version, uint64_t history_bytes)
 {
     if (history_bytes != d->retention.compacted_bytes && dropin_may_decide(d) &&

@@ -41,7 +41,8 @@ static bool statement_parse(const char *text, struct statement *out)
 
 /* ---- rounds ---- */
 
-/* A node without a cluster has no discovery, so it asks a member that has not answered at its next URL. */
+/* Returns the address at which a founder is asked next. A node without a cluster has no discovery,
+ * so it asks a member that has not answered at its next URL. */
 static struct member_address founder_address(const struct surveyed *s,
                                              const struct member_address *a)
 {

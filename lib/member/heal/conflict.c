@@ -34,7 +34,8 @@ static const char *abridged_text(const struct healing *h, uint32_t runs,
     return out;
 }
 
-/* Only the leader of a term draws its nonce, and no process leads a term that it has not won itself. */
+/* Brings the term history up to date, and returns it. Only the leader of a term draws its nonce,
+ * and no process leads a term that it has not won itself. */
 const struct term_history *heal_terms(struct member *me)
 {
     struct healing *h = me->healing;
@@ -127,7 +128,8 @@ bool heal_admits_snapshot(struct member *me, const struct term_history *senders)
         MARK(SNAPSHOT_LACKS_COMMITTED);
         conflict_begin(h, "the leader's snapshot");
     }
-    findings_store(
-        h); /* or a start could take the later state beside a missing one for a rollback of the log */
+    /* Store the findings now, or a start could take the later state beside a missing one for a
+     * rollback of the log. */
+    findings_store(h);
     return !heal_has_conflict(me);
 }

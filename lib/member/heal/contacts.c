@@ -30,7 +30,7 @@ static void add_url(struct healing *h, const char *given)
     snprintf(c->url, sizeof(c->url), "%s", url);
 }
 
-/* The member's certificate must be recognized too. */
+/* Adds the URLs of a member as contacts. The member's certificate must be recognized too. */
 static void add_member(struct healing *h, const struct member_address *a)
 {
     struct member *me = h->member;

@@ -8,9 +8,9 @@
 #include "lib/base/restart.h"
 #include "lib/member/heal/heal_internal.h"
 
-enum {
-    RECENT_US = 2000000
-}; /* the live data of a small file has been copied by then (kv_damage.c) */
+/* How long a finding counts as recent. The live data of a small file has been copied by then
+ * (kv_damage.c). */
+enum { RECENT_US = 2000000 };
 
 struct findings {
     uint64_t noted_us;               /* when the record's need was found; 0: in an earlier run */

@@ -143,7 +143,8 @@ static int keep_diverged(struct healing *h, struct err *err)
     return code;
 }
 
-/* Files that are not kept are deleted as any former state is. */
+/* Moves the damaged files to DAMAGED_FOLDER if the disk has the space. Files that are not kept are
+ * deleted as any former state is. */
 static void keep_damaged(struct healing *h)
 {
     struct member *me = h->member;
@@ -168,7 +169,8 @@ static int unlink_hidden(struct healing *h, struct err *err)
     return kv_link_abandon(h->member->dir, h->record.generation, err);
 }
 
-/* The link goes before the commit point, because a restart would not know that its state was hidden. */
+/* The link of a hidden state is removed before the commit point, because a restart would not know
+ * that the state was hidden. */
 void heal_snapshot_begins(struct member *me)
 {
     findings_follow_quarantine(me->healing);

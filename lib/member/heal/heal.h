@@ -43,8 +43,8 @@ int heal_read_failed(struct member *me, struct err *err);
 /* Halts the replica. `err` is NULL if the damage is known. */
 void heal_state_unusable(struct member *me, enum damage_extent extent, const struct err *err);
 void heal_log_damaged(struct member *me, struct log_damage damage, const char *cause);
-raft_index heal_log_shed(
-    const struct member *me); /* the log is to give up its tail to here, or 0 */
+/* Returns the index up to which the log is to give up its tail, or 0. */
+raft_index heal_log_shed(const struct member *me);
 /* Asks the cluster at `url` to let this node replace `silent`, unless such a request is in flight. */
 void heal_ask_replacement(struct member *me, const char *url, const struct member_address *silent);
 /* Returns whether the leader finds that the member cannot catch up: it is silent, or its disk is full or hangs. */

@@ -61,8 +61,9 @@ struct contact {
 
 struct source {
     struct contact *contact; /* NULL while none is chosen */
-    raft_index index,
-        index_margin; /* the margin is added to the applied index of a cluster that writes */
+    /* The index of the digest, and the margin that is added to the applied index of a cluster that
+     * writes. */
+    raft_index index, index_margin;
     uint64_t choices;
     uint64_t chosen_us, known_us;     /* the second is when its digest became known */
     raft_index applied;               /* as last reported, */

@@ -59,7 +59,8 @@ static void advance(struct scrub *s, uint64_t now_us)
     s->due_us = s->began_us + (int64_t)(share * (double)whole_us);
 }
 
-/* A step that fails is repeated at every poll, so only a change is logged. */
+/* Logs that the scrub cannot read, or has resumed. A step that fails is repeated at every poll, so
+ * only a change is logged. */
 static void note_failure(struct scrub *s, const char *store)
 {
     const bool failing = s->work.code == ERR_IO;

@@ -125,8 +125,8 @@ struct tally {
     bool some_awaited;  /* a member that answers has not reached the index yet */
     bool some_missed;   /* a member had passed the index when it was asked */
     raft_id differing;  /* a member that has another digest, or 0 */
-    bool
-        difference_persists; /* a member of the recorded difference has another digest, or has given none */
+    /* A member of the recorded difference has another digest, or has given none. */
+    bool difference_persists;
 };
 
 static bool is_same(const struct contact *a, const struct contact *b)
@@ -169,7 +169,8 @@ static void count_member(const struct healing *h, raft_id id, struct tally *t)
         t->some_awaited = true;
 }
 
-/* A contradiction must be remembered while the member that is right is silent, and after a restart of this one. */
+/* Records on disk that the digests of the source and of `other` differ. A contradiction must be
+ * remembered while the member that is right is silent, and after a restart of this one. */
 static void record_difference(struct healing *h, raft_id other)
 {
     const raft_id source = h->source.contact->node.id;
@@ -321,7 +322,8 @@ void source_await_leader(struct healing *h)
         replica_single_voter(me->replica) ? 0 : clock_now_us() + wait_us;
 }
 
-/* A leader has too much other work to hold its state for a backup. */
+/* Ranks a contact as a source: the leader first, and then the members that are ready. A leader
+ * sends a snapshot, because it has too much other work to hold its state for a backup. */
 static int rank_of(const struct contact *c)
 {
     if (leads(c))

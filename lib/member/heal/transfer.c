@@ -47,7 +47,8 @@ static void fail(struct healing *h, const char *why)
 
 /* ---- a leader's snapshot ---- */
 
-/* A former leader finishes a transfer that it has begun. */
+/* Handles the reply to the request for a snapshot. A refusal is ignored while chunks arrive or are
+ * due, because a former leader finishes a transfer that it has begun. */
 static void request_answered(void *healing, const struct link_reply *reply)
 {
     struct healing *h = healing;
