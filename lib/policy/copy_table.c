@@ -20,7 +20,7 @@ static bool read_numbers(const char **text, size_t count, uint64_t *const number
     return true;
 }
 
-/* Writes a comma before each number. `out` has space for all moves. */
+/* Encodes the used moves, with a comma before each number. `out` must have space for all moves. */
 static const char *moves_encode(const struct move moves[], char *out)
 {
     char *end = out;
@@ -86,7 +86,8 @@ uint64_t copy_place(const char *url)
     return hash64(url, strlen(url), 0);
 }
 
-/* An operator's decision may have gone back to a directory with fewer moves. */
+/* Returns whether the move `a` is later than `b`. The time of an operator's decision counts first,
+ * because the decision may have gone back to a directory with fewer moves. */
 static bool is_later(const struct move *a, const struct move *b)
 {
     return a->decided_ms != b->decided_ms ? a->decided_ms > b->decided_ms : a->moves > b->moves;
@@ -97,7 +98,8 @@ static bool supersedes(const struct move *counted, const struct move *m)
     return counted->id == m->id && counted->place != m->place && !is_later(m, counted);
 }
 
-/* Of two copies of one directory, all members choose the same. */
+/* Counts a move, unless a later one of its member is counted. The hash of the address breaks a tie,
+ * so that all members choose the same of two copies of one directory. */
 static void count(struct copy_table *t, const struct move *m)
 {
     struct move *slot = nullptr;
@@ -172,7 +174,8 @@ static bool is_owner(const struct copy_record *r, raft_id id)
     return r->kind == COPY_OWNER && r->id == id;
 }
 
-/* A member that moves takes all its entries along. */
+/* Returns whether a node at another address has arrived there without entries that the owner had
+ * committed. Such a node is a copy, because a member that moves takes all its entries along. */
 static bool is_outdated(const struct copy_record *owner, const char *url,
                         const struct incarnation *i)
 {
@@ -196,7 +199,8 @@ bool copy_table_excludes(const struct copy_table *t, raft_id id, const char *url
     return i->code != 0;
 }
 
-/* There are more records than members, so one of them is no owner's. */
+/* Returns a free record, or else clears that of the copy which has been silent longest. There are
+ * more records than members, so one of them is no owner's. */
 static struct copy_record *record_new(struct copy_table *t)
 {
     struct copy_record *oldest = t->records;
@@ -268,7 +272,8 @@ void copy_table_keep_members(struct copy_table *t, const struct raft_configurati
 
 /* ---- the text: lines of five numbers and a URL, a line of moves, and a checksum ---- */
 
-/* The first two lines describe the node itself, and hold the cluster's id in place of a kind. */
+/* Appends a record as one line. The first two lines describe the node itself, and hold the
+ * cluster's id in place of a kind. */
 static void append_line(struct buf *out, uint64_t kind, const struct copy_record *r,
                         const char *url)
 {

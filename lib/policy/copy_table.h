@@ -33,7 +33,8 @@ enum { INCARNATION_BYTES = (7 + 4 * RAFT_MEMBERS_MAX) * HEX64_BYTES };
 const char *incarnation_encode(const struct incarnation *i, char out[INCARNATION_BYTES]);
 struct incarnation incarnation_decode(const char *text);      /* zeros if it is NULL or malformed */
 uint64_t incarnation_moves_hash(const struct incarnation *i); /* 0 if it counts no move */
-/* Returns what the node's Raft messages carry. That changes with the counted moves, so that each receiver asks for them. */
+/* Returns the token that the node's Raft messages carry. The token changes with the counted moves,
+ * so that each receiver asks for them. */
 uint64_t incarnation_token(const struct incarnation *i);
 uint64_t copy_place(const char *url);
 
@@ -73,7 +74,8 @@ bool copy_table_excludes(const struct copy_table *t, raft_id id, const char *url
                          const struct incarnation *i, const char *known);
 void copy_table_note_owner(struct copy_table *t, raft_id id, const char *url,
                            const struct incarnation *i);
-/* Returns the record, whose `heard_us` the caller sets. A full table forgets the copy that has been silent longest. */
+/* Records a copy of the member `id`. Returns the record, whose `heard_us` the caller sets. A full
+ * table forgets the copy that has been silent longest. */
 struct copy_record *copy_table_note_copy(struct copy_table *t, raft_id id, const char *url,
                                          const struct incarnation *i, const char *known);
 /* Returns whether this is a copy that has made its claim lately. */
@@ -92,7 +94,8 @@ bool copy_table_is_disowned(const struct copy_table *t, const struct incarnation
 void copy_table_learn_moves(struct copy_table *t, const struct incarnation *other, raft_id self,
                             const struct raft_configuration *c);
 
-/* The text names its member and has a checksum. Decoding any other gives an empty table. */
+/* These convert the table to and from its text, which names its member and has a checksum. Decoding
+ * a damaged text, or another member's, gives an empty table. */
 void copy_table_encode(const struct copy_table *t, struct digest cluster, raft_id self,
                        struct buf *out);
 void copy_table_decode(const char *text, struct digest cluster, raft_id self, struct copy_table *t);

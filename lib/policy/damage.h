@@ -41,10 +41,10 @@ struct damage_facts {
     bool has_successor; /* it leads, and a sound voter could take over */
     bool has_source;    /* another member seems to have a sound state */
     bool is_confirmed;  /* a majority of the voters has the digest of the state that is offered */
-    bool
-        is_unwritable; /* a flush has met the damage, so the state gives no digest, and the log only grows */
-    bool
-        awaits_its_turn; /* another member has no state at all, and this one has one or a higher id */
+    /* A flush has met the damage, so the state gives no digest, and the log only grows. */
+    bool is_unwritable;
+    /* Another member has no state at all, and this member has a state or a higher id. */
+    bool awaits_its_turn;
 };
 
 enum damage_step {
@@ -59,8 +59,8 @@ struct damage_verdict {
     enum damage_step step;
     int cause;      /* with which /readyz reports a damaged state; otherwise CAUSE_NONE */
     bool holds_log; /* it compacts no log, which must continue another member's state */
-    bool
-        may_delete; /* the state may be deleted if the disk cannot hold the offered one beside it */
+    /* The state may be deleted if the disk cannot hold the offered one beside it. */
+    bool may_delete;
 };
 
 struct damage_verdict damage_judge(const struct damage_facts *f);

@@ -73,14 +73,16 @@ static bool is_other_member(const struct discovery *d, raft_id id)
     return id != d->options.id && raft_configuration_find(latest(d), id);
 }
 
-/* A member's messages count only while neither node has counted another move since their last hello. Members of 0.5.0 have no token. */
+/* Combines a member's token with the moves that this node counts. A member's messages count only
+ * while neither node has counted another move since their last hello. Members of 0.5.0 have no
+ * token. */
 static uint64_t agreed(const struct discovery *d, uint64_t token)
 {
     return token == 0 ? 0 : token + incarnation_moves_hash(&d->options.copies->own);
 }
 
-/* `id` must be a member. The table has space for all members, since a new one takes the slot of a
- * former one. */
+/* Returns a member's slot, and creates it if necessary. `id` must be a member. The table has space
+ * for all members, since a new one takes the slot of a former one. */
 static struct whereabouts *whereabouts(struct discovery *d, raft_id id)
 {
     struct whereabouts *unused = nullptr;
@@ -132,14 +134,15 @@ static void found(struct discovery *d, raft_id id, const char *url, bool own_wor
     d->addresses_due = true;
 }
 
-/* From now on, the Raft messages of this run count as the member's. */
+/* Learns the moves that the incarnation counts, and lets the Raft messages of its run count as the
+ * member's from now on. */
 static void hear(struct discovery *d, raft_id id, const struct incarnation *i)
 {
     copy_table_learn_moves(d->options.copies, i, d->options.id, latest(d));
     whereabouts(d, id)->token = agreed(d, incarnation_token(i));
 }
 
-/* Records that this node is the member. */
+/* Records that the node which has sent the answer `h` is the member with its id. */
 static void note_owner(struct discovery *d, const struct discovery_hello *h, uint64_t now_us)
 {
     struct whereabouts *w = whereabouts(d, h->id);
@@ -381,8 +384,9 @@ static bool is_claimant(const struct discovery_question *q, const struct discove
            strcmp(h->url, q->claimed) == 0;
 }
 
-/* Only a claimant that is still there after its owner has answered is a copy, and not a former run. One that is told so
- * knows that itself. For a copy of release 0.5.0, the second probe proves it. */
+/* Handles the result of a probe that verifies a claim. Only a claimant that is still there after
+ * the owner has answered is a copy, and not a former run. A claimant that is told so knows that
+ * itself. For a copy of release 0.5.0, the second probe proves it. */
 static void probe_answered(struct discovery *d, const struct discovery_question *q,
                            const struct discovery_hello *h, uint64_t now_us)
 {
@@ -403,7 +407,8 @@ static void probe_answered(struct discovery *d, const struct discovery_question 
             note_copy(d, q->to, q->claimed, &q->claimant, now_us);
         else if (!contested && answers && q->at_claimed)
             found(d, q->to, q->claimed, true);
-        else if (!contested && !answers) /* it may lead until it finds that nobody reaches it */
+        else if (!contested &&
+                 !answers) /* the claimant may lead until it finds that nobody reaches it */
             hear(d, q->to, &q->claimant);
         if (contested)
             reach = DISCOVERY_COPY;
@@ -572,8 +577,9 @@ static void say_loopback(struct discovery *d)
     }
 }
 
-/* A copy is known by the entries that it lacks, so each member follows the progress of all others. Until a member that has moved
- * names a commit index, its former directory would pass for it. */
+/* Returns whether a member must be asked for its progress. A copy is known by the entries that it
+ * lacks, so each member follows the progress of all others. Until a member that has moved names a
+ * commit index, its former directory would pass for it. */
 static bool is_unseen(const struct discovery *d, const struct whereabouts *w, uint64_t now_us)
 {
     if (w->seen_us == 0 || w->silent)

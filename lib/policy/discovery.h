@@ -114,7 +114,7 @@ struct discovery_options {
     uint64_t election_timeout_us;
     const char *seeds[DISCOVERY_SEEDS_MAX];
     uint32_t seed_count;
-    struct copy_table *copies; /* the owner stores it */
+    struct copy_table *copies; /* the module's owner stores the table on disk */
 };
 
 /* What is known of a member's address apart from the log, and whether it reaches this node. */

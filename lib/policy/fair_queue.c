@@ -19,7 +19,7 @@ struct fair_group {
     uint64_t time;       /* the virtual time of its children */
     uint64_t arrival;    /* decides between equal tags */
     uint64_t arrivals;
-    uint64_t burden; /* the sum of its items' */
+    uint64_t burden; /* the sum of its items' burdens */
     struct fair_ids by_id;
     struct fair_tags by_tag;
     struct fair_burdens by_burden;

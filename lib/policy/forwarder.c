@@ -253,7 +253,7 @@ void forwarder_poll(struct forwarder *f, const struct forward_view *view)
     f->leader = view->leader; /* 0 is recorded too, because the same leader may be found again */
     if (view->leader == 0)
         return;
-    f->window = (struct forward_window){}; /* the distance may be another */
+    f->window = (struct forward_window){}; /* the new leader may be at another distance */
     /* An attempt that can be repeated with the new leader ends at once. */
     TAILQ_FOREACH(item, &f->in_flight, link)
     {

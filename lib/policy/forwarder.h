@@ -119,8 +119,9 @@ struct forward_request {
     enum forward_kind kind;
     uint64_t bytes; /* memory that the owner holds until the request is answered */
     uint32_t timeout_ms;
-    bool
-        scans; /* it may wait for a turn on the leader, so such writes also have their own window */
+    /* The write scans. It may wait for a turn on the leader, so such writes also have their own
+     * window. */
+    bool scans;
 };
 
 /* Takes the item, which may end before this returns. Returns ERR_OVERLOADED, without a callback, if

@@ -194,7 +194,9 @@ bool health_counts(const struct health_view *h, raft_id id)
     return what != PEER_SILENT && what != PEER_BEHIND && what != PEER_STALLED;
 }
 
-/* The report of a member that has just started may be missing or outdated, so for that one the whole log suffices. */
+/* A member trails if its timings show that it does not keep up. Those of a member that has just
+ * started may be missing or outdated, so it suffices that such a member has the whole committed
+ * log. */
 bool health_trails(const struct health_view *h, raft_id id)
 {
     const struct raft *raft = replica_raft(h->replica);

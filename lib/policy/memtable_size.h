@@ -11,9 +11,9 @@
 struct memtable_facts {
     uint32_t usual_rows; /* the limits of a memtable in a small store */
     uint64_t usual_bytes;
-    uint32_t
-        keys_per_row; /* a memtable grows only if the store has this many keys for each of its rows */
-    uint64_t keys;    /* in kv.db */
+    /* A memtable grows only if the store has this many keys for each of its rows. */
+    uint32_t keys_per_row;
+    uint64_t keys;                 /* in kv.db */
     uint64_t disk_rows;            /* the most for whose flush there is disk space */
     uint64_t write_buffer_ceiling; /* the most to which the write buffer may grow */
 };

@@ -14,7 +14,7 @@
 /* A test that is held up for so long has failed. That exceeds one period of a quota. */
 enum { PROCESSOR_TEST_DELAY_US = 120000 };
 
-/* It begins as zeros. */
+/* The result of a follower's last test. Initialize it with zeros. */
 struct processor_test {
     bool passed;
     uint64_t ended_us, pause_us; /* the result holds until their sum */

@@ -37,8 +37,8 @@ struct place {
 struct read_cache {
     size_t bytes_max;
     raft_index handed;
-    raft_index
-        cleared; /* the last entry that may write any key; older items are dropped when met */
+    /* The last entry that may write any key. Older items are dropped when they are met. */
+    raft_index cleared;
     struct set *sets;
     uint64_t mask;
     uint64_t hand;         /* the set that evicts next when the cache is over its limit */

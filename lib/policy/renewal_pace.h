@@ -20,7 +20,7 @@ enum {
     RENEWAL_PACE_CONNECTIONS = 64,
 };
 
-/* Initialize it with zeros. */
+/* A node's record of its recent renewals. Initialize it with zeros. */
 struct renewal_pace {
     unsigned in_progress, waiting;
     unsigned tries; /* the waits that may still end with a single renewal; 0: none waits */

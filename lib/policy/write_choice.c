@@ -11,8 +11,9 @@ static struct write_choice hold(const struct write_facts *f, enum write_obstacle
     return (struct write_choice){f->overdue ? WRITE_REFUSE : WRITE_WAIT, obstacle};
 }
 
-/* The order of turns only spreads the writes over time, so it does not hold an overdue one. Under overload, most writes get
- * their turn late. If they then timed out in the log, the links would carry little else. */
+/* Returns `action` if the write has its turn. The order of turns only spreads the writes over time,
+ * so it does not hold an overdue write. Under overload, most writes get their turn late. A plain
+ * write that would then time out in the log is refused, or the links would carry little else. */
 static struct write_choice in_turn(const struct write_facts *f, enum write_action action)
 {
     if (f->behind && !f->overdue)
@@ -43,7 +44,8 @@ static struct write_choice on_leader(const struct write_facts *f)
     return in_turn(f, WRITE_PROPOSE);
 }
 
-/* Scans and large writes wait for their turn on the leader. */
+/* Decides about a write on a follower. Scans and large writes are forwarded at once, and wait for
+ * their turn on the leader. */
 static struct write_choice on_follower(const struct write_facts *f)
 {
     if (f->forwarded)
