@@ -11,8 +11,8 @@
 
 enum {
     ADMISSION_DELAY_US = 250000,
-    FIRST_WINDOWS =
-        4, /* the first window, in smallest ones; the slowest link needs two seconds for it */
+    /* The first window, in units of the smallest one. The slowest link needs two seconds for it. */
+    FIRST_WINDOWS = 4,
     PROPOSAL_PARTS = 16,   /* of one that fills the window */
     PACE_BUFFER_SHARE = 4, /* the pace applies in the last 1/N of the write buffer */
     PACE_STEPS = 400,      /* writes may be ahead of the pace by backpressure_us / N */
@@ -20,8 +20,9 @@ enum {
     /* These concern flights that are large, in smallest windows, and slow. */
     LARGE_WINDOWS = 8,
     SLOW_US = 2 * ADMISSION_DELAY_US,
-    SLOW_EXTRAPOLATION =
-        4, /* the time may be mostly that of a sync, which does not grow with the size */
+    /* The most by which a slow flight is extrapolated. Its time may be mostly that of a sync, which
+     * does not grow with the size. */
+    SLOW_EXTRAPOLATION = 4,
     SLOW_TRUST_FACTOR = 4,
     SLOW_TRUST_MIN_US = 5000000,
     SLOW_TRUST_MAX_US = 60000000,
@@ -99,7 +100,8 @@ void replica_admission_proposed(struct replica *replica, struct entry *const *en
     }
 }
 
-/* One pause of a disk delays all flights at once, so a second counts only if it began after the first had ended. */
+/* Remembers the last two large flights if they were slow. One pause of a disk delays all flights at
+ * once, so a second counts only if it began after the first had ended. */
 static void note_large_flight(struct replica_admission_state *a, const struct replica_proposal *p,
                               uint64_t now_us)
 {

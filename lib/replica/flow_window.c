@@ -29,7 +29,8 @@ static uint64_t least_known(uint64_t a_us, uint64_t b_us)
     return a_us == 0 || b_us == 0 ? MAX(a_us, b_us) : MIN(a_us, b_us);
 }
 
-/* An echo may have waited behind the window's own bytes. Two periods in a row enclose a moment at which there were none. */
+/* The distance is the least echo of the recent periods. An echo may have waited behind the window's
+ * own bytes. Two periods in a row enclose a moment at which there were none. */
 uint64_t flow_window_distance_us(const struct flow_window *w)
 {
     const uint64_t *e = w->echoes_us;

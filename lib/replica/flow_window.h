@@ -19,16 +19,17 @@ struct flow_rules {
     uint64_t min_bytes;   /* the smallest window; 0 means no limit */
     uint64_t first_bytes; /* the window before anything has been measured */
     uint64_t delay_us;
-    uint64_t
-        round_trip_us; /* a lower bound that is known from elsewhere, without the echoes; or 0 */
+    /* A lower bound of the round trip that is known without the echoes, or 0. */
+    uint64_t round_trip_us;
 };
 
-/* It begins as zeros. */
+/* The window to one receiver. Initialize it with zeros. */
 struct flow_window {
     uint64_t bytes, confirmed_us; /* the measured size, and when a flight last supported it */
     uint64_t in_flight, delivered;
-    uint64_t last_began_us,
-        last_ended_us; /* of the latest delivered flight, or the time at which it was last empty */
+    /* The start and the end of the latest delivered flight, or the time at which the window was
+     * last empty. */
+    uint64_t last_began_us, last_ended_us;
     struct flow_sample {
         uint64_t bytes, took_us;
     } latest; /* the latest delivered flight, with the bytes that were ahead of it */
@@ -36,8 +37,8 @@ struct flow_window {
     uint64_t small_took_us, small_ended_us; /* of the latest small flight that was timed */
     /* The least echo since the window was last empty, and in each of the two such periods before; 0 if there was none. */
     uint64_t echoes_us[3];
-    uint64_t low_us,
-        full_us; /* when a flight last found the window nearly empty, and when one last filled it */
+    /* When a flight last found the window nearly empty, and when one last filled it. */
+    uint64_t low_us, full_us;
 };
 
 struct flow_flight {

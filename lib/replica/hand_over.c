@@ -45,7 +45,8 @@ enum leadership_reason replica_abstains_for(const struct replica *replica)
 
 /* ---- the facts ---- */
 
-/* The rests that lie further back than the longest one are forgotten. */
+/* Returns how often this member has lately rested. Rests that lie further back than the longest
+ * rest lasts are forgotten. */
 static uint32_t recent_rests(const struct replica_hand_over *h, uint64_t now_us)
 {
     return now_us > h->rests_until_us + (REST_US << REST_DOUBLINGS_MAX) ? 0 : h->rests;
@@ -58,8 +59,9 @@ static uint64_t own_pause_us(const struct replica *replica)
     return own ? own->pause_us : 0;
 }
 
-/* Writes wait during a transfer until its target has the whole log. A fit member therefore has the entries that the leader had one
- * round ago. It also reports none of the reasons for which a leader gives up its office. */
+/* Adds a member to the sets in `f` to which it belongs. Writes wait during a transfer until its
+ * target has the whole log. A fit member therefore has the entries that the leader had one round
+ * ago. It also reports none of the reasons for which a leader gives up its office. */
 static void examine(struct replica *replica, const struct raft_progress_view *view, uint32_t bit,
                     struct leadership_facts *f, uint64_t now_us)
 {
@@ -163,8 +165,9 @@ static void carry_out(struct replica *replica, const struct leadership_decision 
     }
 }
 
-/* A damaged state yields no snapshot, but another voter's log may reach back far enough. Only an election can show that. It is
- * repeated rarely, because this leader may still serve most keys. */
+/* A damaged state yields no snapshot, but another voter's log may reach back far enough. Only an
+ * election can show that, so this leader abstains. It does so rarely, because it may still serve
+ * most keys. */
 bool replica_gives_way(struct replica *replica, raft_id sound, uint64_t now_us)
 {
     const uint64_t timeout_us = replica->options.raft.election_timeout_us;

@@ -23,7 +23,7 @@ enum leadership_reason replica_abstains_for(const struct replica *replica);
 
 /* ---- lag (reads.c) ---- */
 
-/* Requests a read index if no client has done so lately. To be called in each turn of the loop. */
+/* Requests a read index if no client has done so lately. Call it in each loop iteration. */
 void replica_probe_read(struct replica *replica, uint64_t now_us);
 /* Returns by how much the last proof that this member can serve a linearizable read is overdue. It is TIMING_NEVER until the
  * member has applied a read index that it has obtained since its start. */

@@ -82,8 +82,9 @@ static uint64_t shared_limit_us(const struct replica *replica, uint64_t least_us
                moved_us(replica) + MAX(least_us, LATE_SYNCS * sync_us));
 }
 
-/* A slow disk is given more time, or it would appear to fail and recover with every write, or with every roll of the log.
- * A roll may also be the first write that finds it slow, so each sync that ends renews the time. */
+/* Returns how long the present write to the log may take. A slow disk is given more time, or it
+ * would appear to fail and recover with every write, or with every roll of the log. A roll may also
+ * be the first write that finds it slow, so each sync that ends renews the time. */
 uint64_t replica_write_limit_us(const struct replica *replica)
 {
     const uint64_t timeout_us = replica->options.raft.election_timeout_us;
@@ -218,8 +219,9 @@ void replica_note_commit(struct replica *replica, uint64_t now_us)
     replica->commit_seen = commit;
 }
 
-/* A follower reports its disk only after its own limit. Until then, it is presumed to hang unless it has stored the whole log. A
- * silent voter may still reach the others, and so counts as one whose disk works. */
+/* Returns whether the disks of the other voters hang too. A follower reports its disk only after
+ * its own limit. Until then, it is presumed to hang unless it has stored the whole log. A silent
+ * voter may still reach the others, and so counts as one whose disk works. */
 static bool other_disks_hang(const struct replica *replica, uint64_t now_us)
 {
     const uint64_t timeout_us = replica->options.raft.election_timeout_us;

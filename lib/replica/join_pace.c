@@ -13,8 +13,8 @@ enum {
     GAINING_SPEED = 125, /* a limit that achieves less is lifted */
     CLIENTS_SHARE = 4,   /* clients keep at least 1/N of their rate */
     PATIENT_PERIODS = 8, /* a joiner that will have caught up in so many needs no help */
-    PROBE_PERIODS =
-        8, /* one period in so many has no limit, and shows whether the demand has changed */
+    /* One period in so many has no limit, and shows whether the demand has changed. */
+    PROBE_PERIODS = 8,
     FAILURES_MAX = 7, /* after N limits in a row that have not helped, 2^(N-1) periods have none */
     ENTRY_COST = 256, /* storing an entry takes about as long as storing so many more bytes */
 };

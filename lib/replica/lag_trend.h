@@ -7,7 +7,7 @@
 
 #include <stdint.h>
 
-/* A zeroed one is that of a member that keeps up. */
+/* The trend of one follower. A zeroed struct describes a member that keeps up. */
 struct lag_trend {
     uint64_t noted_us, delay_us; /* the delay with which a later one is compared */
     bool falls_behind;

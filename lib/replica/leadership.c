@@ -41,7 +41,8 @@ static uint32_t own_position(const struct leadership_facts *f)
     return at;
 }
 
-/* A leader that cannot commit also counts the voters that only its successor would reach. */
+/* Returns how long a commit would take under `leader`, or TIMING_NEVER. A leader that cannot commit
+ * also counts the voters that only its successor would reach. */
 static uint64_t commit_us(const struct leadership_facts *f, raft_id leader)
 {
     const bool is_cut_off =
@@ -62,7 +63,8 @@ static bool is_at_fault(const struct leadership_facts *f, raft_id id, raft_id ot
     return timing_far_exceeds(own_us, commit_us(f, other));
 }
 
-/* A member without a row cannot be compared. */
+/* Returns whether commits would be far faster under the member `id`. A member without a row of
+ * timings cannot be compared, and qualifies only if this leader cannot commit at all. */
 static bool would_be_faster(const struct leadership_facts *f, raft_id id, bool leaves_zone)
 {
     if (!timing_row_of(f->timings, id) && commit_us(f, f->self) != TIMING_NEVER)

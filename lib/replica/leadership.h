@@ -40,12 +40,12 @@ enum leadership_reason {
     LEADERSHIP_DAMAGED
 };
 
-/* It begins as zeros in each term. */
+/* What a leader remembers between rounds. It begins as zeros in each term. */
 struct leadership_memory {
-    uint32_t
-        slow_rounds; /* in which some voter would have committed far sooner, less the forgiven ones */
+    /* The rounds in which some voter would have committed far sooner, less the forgiven ones. */
+    uint32_t slow_rounds;
     uint32_t rested_rounds; /* the same for voters that rest */
-    uint32_t quick_rounds;  /* in which no voter would have */
+    uint32_t quick_rounds;  /* in which no voter would have committed far sooner */
     struct leadership_candidate {
         raft_id id;
         enum leadership_reason reason;

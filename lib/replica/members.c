@@ -6,10 +6,10 @@
 
 /* ---- addresses ---- */
 
-/* The core knows only the ids of members. For each of its configurations, the replica keeps the
- * addresses from that configuration's entry. One set of addresses would not do: a member may
- * move between two configurations, and compaction may have to record the membership as of any of
- * them. */
+/* Returns the membership of the configuration at `index`, or NULL. The core knows only the ids of
+ * members. For each of its configurations, the replica keeps the addresses from that
+ * configuration's entry. One set of addresses would not do: a member may move between two
+ * configurations, and compaction may have to record the membership as of any of them. */
 static struct membership *known_at(struct replica *replica, raft_index index)
 {
     for (uint32_t i = 0; i < replica->known_count; i++)

@@ -82,9 +82,9 @@ struct peer_message {
     /* In a HEARTBEAT, a digest that a majority agrees on, if one is known. In its reply, the
      * sender's own latest digest. */
     struct peer_digest digest;
-    raft_index
-        retained_index;    /* HEARTBEAT: the sender's replica_log_retained; also sent as a header */
-    enum peer_space space; /* in replies */
+    /* HEARTBEAT: the sender's replica_log_retained, which is also sent as a header. */
+    raft_index retained_index;
+    enum peer_space space;         /* in replies */
     enum peer_condition condition; /* in replies */
     struct peer_free free;         /* in replies, except those to appends */
     uint64_t bulk_limit;           /* in replies; see replica_bulk_limit */

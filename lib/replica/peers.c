@@ -23,8 +23,9 @@ enum {
     REPLICA_TRY_BYTES = 64 << 10,
     REPLICA_RETRY_US_A_BYTE = 1,      /* the pause after such a peer has refused an append */
     REPLICA_WINDOW_DELAY_US = 100000, /* how long appends may queue on the link */
-    REPLICA_FIRST_WINDOWS =
-        2, /* in smallest ones; several appends at once would overrun a narrow link */
+    /* The first window, in units of the smallest one. Several appends at once would overrun a
+     * narrow link. */
+    REPLICA_FIRST_WINDOWS = 2,
     REPLICA_WINDOW_SLICES = 4, /* so that one travels while another is stored */
     /* These concern a backlog on a distant link: see sends_backlog. */
     REPLICA_DISTANT_US = 50000,
@@ -163,9 +164,11 @@ static uint64_t append_bytes_max(const struct replica *replica, const struct rep
     return p->space == PEER_SPACE || bytes < REPLICA_TRY_BYTES ? bytes : REPLICA_TRY_BYTES;
 }
 
-/* Short appends on many connections escape TCP's congestion control. On a distant link with a short queue they are lost, and
- * each loss stops the stream for several round trips. Committed entries, for which no client waits, therefore travel there
- * in few and long appends. A long queue loses nothing, and those would only fill it. */
+/* Returns whether the peer is sent a backlog in few and long appends. Short appends on many
+ * connections escape TCP's congestion control. On a distant link with a short queue they are lost,
+ * and each loss stops the stream for several round trips. Committed entries, for which no client
+ * waits, therefore travel there in long appends. A long queue loses nothing, and long appends would
+ * only fill it. */
 static bool sends_backlog(const struct replica *replica, const struct replica_peer *p,
                           uint64_t now_us)
 {
@@ -183,7 +186,8 @@ static struct flow_rules window_rules(const struct replica *replica, const struc
     return rules;
 }
 
-/* The window counts entries as they travel, that is, after compression. */
+/* Returns the most bytes of one append. The window counts entries as they travel, that is, after
+ * compression. */
 static uint64_t sent_bytes_max(const struct replica *replica, const struct replica_peer *p,
                                uint64_t now_us)
 {
@@ -296,8 +300,10 @@ static void note_refusal(const struct replica *replica, struct replica_peer *p, 
         p->retry_us = now_us + (pause_us < most_us ? pause_us : most_us);
 }
 
-/* Late echoes show either the window's own queue or a distance that has grown, and only an empty window tells which. One that is
- * too small for the distance never becomes empty by itself, so appends then travel one at a time until an echo fits again. */
+/* Returns whether the peer's window allows another append. Late echoes show either the window's own
+ * queue or a distance that has grown, and only an empty window tells which. A window that is too
+ * small for the distance never becomes empty by itself, so appends then travel one at a time until
+ * an echo fits again. */
 static bool has_room(const struct replica *replica, const struct replica_peer *p, uint64_t now_us)
 {
     if (p->doubted_us > 0 && p->window.full_us > p->doubted_us + REPLICA_DOUBT_US)
@@ -412,7 +418,8 @@ static void time_heartbeat(struct replica_peer *p, uint64_t took_us, uint64_t no
         p->doubted_us = now_us;
 }
 
-/* An append with none ahead of it is held for one sync. It takes two slow ones in a row to raise the estimate. */
+/* Updates the estimate of the peer's sync time from an acknowledged append. An append with none
+ * ahead of it is held for one sync. It takes two slow ones in a row to raise the estimate. */
 static void time_append(struct replica *replica, struct replica_peer *p,
                         const struct flow_flight *f, raft_index match, uint64_t now_us)
 {
@@ -427,9 +434,10 @@ static void time_append(struct replica *replica, struct replica_peer *p,
             flow_window_size(&p->window, window_rules(replica, p, now_us), now_us)};
 }
 
-/* A peer that is short of space accepts only a part of an append. If no later append reveals the gap, the rest counts as failed
- * once all are answered. The core would otherwise wait an election timeout for it. `match` is from the last reply, which
- * others may have overtaken. */
+/* Reports to the core that the unaccepted rest of the appends has failed. A peer that is short of
+ * space accepts only a part of an append. If no later append reveals the gap, the rest counts as
+ * failed once all are answered. The core would otherwise wait an election timeout for it. `match`
+ * is from the last reply, which others may have overtaken. */
 static void fail_rest(struct replica *replica, struct replica_peer *p, raft_index match,
                       uint64_t now_us)
 {

@@ -6,7 +6,8 @@
 
 enum { RELAY_ENTRIES = 4096 };
 
-/* Unlike a leader's log, ours may change during a read. Entries with the same index and term are equal, however (§3.5). */
+/* Returns whether the log still has the entries that were read for a relay. Unlike a leader's log,
+ * ours may change during a read. Entries with the same index and term are equal, however (§3.5). */
 static bool is_in_log(const struct replica *replica, const struct raft_message *m,
                       struct entry *const *entries, size_t count)
 {

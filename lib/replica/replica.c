@@ -441,8 +441,9 @@ void replica_check_stall(struct replica *replica, uint64_t now_us)
     }
 }
 
-/* Only a bulk delete or a long transaction adds more than the size of an entry to a leader's full buffer. One at a time widens the margin for
- * renewals, which would otherwise wait for its long flush. */
+/* Notes by how much a single entry has overfilled the write buffer. Only a bulk delete or a long
+ * transaction adds more than the size of an entry to a leader's full buffer. One at a time widens
+ * the margin for renewals, which would otherwise wait for its long flush. */
 static void note_excess(struct replica *replica, uint64_t bytes)
 {
     /* A leased key is held in its own row and in that of its lease. */

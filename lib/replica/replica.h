@@ -205,8 +205,8 @@ struct replica_options {
     /* If at least this many writes were pending lately, a proposal also waits that long for half of their number. 0
      * disables that. */
     uint32_t gather_peak;
-    uint64_t
-        idle_after_us; /* the time after a client's demand until this member is idle; see demand.c */
+    /* The time after a client's demand until this member is idle; see demand.c. */
+    uint64_t idle_after_us;
     /* A flush counts as hung if that quarter has been in use this long and no flush has ended. */
     uint64_t flush_timeout_us;
     uint64_t probe_idle_us; /* replica_probe_disk writes after the log is idle this long */
@@ -445,8 +445,8 @@ uint64_t replica_bulk_charge(struct replica *replica, bool buffered);
 /* Called when a write is finally refused for lack of space. If only the leader's own disk was too
  * small for it, this transfers leadership to a member with more space, and returns true. */
 bool replica_yield_for_space(struct replica *replica, uint64_t now_us);
-bool replica_has_successor(
-    const struct replica *replica); /* it leads, and a sound voter has space */
+/* Returns whether this member leads, and a sound voter has space. */
+bool replica_has_successor(const struct replica *replica);
 /* Transfers leadership to that voter, unless such a transfer was tried lately. */
 void replica_yield(struct replica *replica, uint64_t now_us);
 /* Record the disk space that a peer has reported. */

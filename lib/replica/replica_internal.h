@@ -49,7 +49,7 @@ enum {
     /* An apply that takes this many election timeouts is a stall even if it is still computing. Any entry
      * may wait for a large read. */
     REPLICA_COMPUTE_TIMEOUTS = 120,
-    REPLICA_PROPOSALS = 128, /* uncommitted ones that are timed separately */
+    REPLICA_PROPOSALS = 128, /* uncommitted proposals that are timed separately */
     REPLICA_MARKS = 64,      /* log marks in each options.trailing_bytes of the log */
 };
 
@@ -83,8 +83,8 @@ struct replica_peer {
     uint32_t inflight;         /* appends in flight, which includes those that the peer holds */
     uint32_t stream_inflight;  /* those of them that belong to the current stream */
     struct flow_window window; /* the payload of all appends in flight */
-    uint64_t sync_us,
-        last_sync_us;         /* how long its disk usually takes for an append, and last took */
+    /* How long its disk usually takes for an append, and how long it last took. */
+    uint64_t sync_us, last_sync_us;
     uint32_t late_echoes;     /* in a row */
     uint64_t queues_until_us; /* until then, its link counts as having a long queue */
     uint64_t doubted_us; /* since when no echo has confirmed its distance; 0: the last one did */
@@ -241,12 +241,13 @@ struct replica_slow_flight {
 
 /* The state of admission.c. */
 struct replica_admission_state {
-    struct flow_window
-        window; /* the writes that this leader has proposed, until they are committed */
+    /* The writes that this leader has proposed, until they are committed. */
+    struct flow_window window;
     struct replica_proposal proposals[REPLICA_PROPOSALS]; /* a ring of those */
     uint32_t first, count;
     struct replica_slow_flight slow[2]; /* the latest two, newest first; zeros after a quick one */
-    /* Of the member that has last acknowledged uncommitted entries, and so is among the quickest. */
+    /* The figures of the member that has last acknowledged uncommitted entries, and so is among the
+     * quickest. */
     struct replica_quick_peer {
         uint64_t distance_us, sync_us, window_bytes;
     } peer;
@@ -295,9 +296,9 @@ struct replica {
     uint64_t long_persist, long_write_us;
     enum replica_disk_state disk_state;
     uint64_t slow_ended_us; /* when the last slow write ended */
-    uint64_t syncs_us[2],
-        synced_us;         /* the times of the last two syncs of the log, and the end of the last */
-    uint64_t log_moved_us; /* see replica_log_moved */
+    /* The durations of the last two syncs of the log, and the end of the last. */
+    uint64_t syncs_us[2], synced_us;
+    uint64_t log_moved_us;  /* see replica_log_moved */
     uint64_t persist_probe; /* the number of the last write of replica_probe_disk */
 
     /* The state machine. */
@@ -321,8 +322,8 @@ struct replica {
     struct replica_list write_batch; /* writes in REPLICA_BATCHED */
     uint32_t write_batch_count;
     uint64_t write_batch_bytes;
-    raft_index
-        proposals[2]; /* the last entries of the latest proposal of writes, and of the one before */
+    /* The last entries of the latest proposal of writes, and of the one before. */
+    raft_index proposals[2];
     uint32_t pending_peaks[2]; /* the most writes that were pending after each of the two */
     uint64_t proposed_us;      /* the time of the latest */
     struct replica_list read_lists[READ_LISTS]; /* reads in REPLICA_BATCHED */
@@ -379,8 +380,8 @@ struct replica {
     kv_version complete_compaction; /* see replica_complete_compaction */
     uint64_t allowed_ms;
     kv_version standby_version; /* see replica_standby_has; 0: not known */
-    raft_index
-        index_step; /* the last step of an index that it has proposed; 0 if that was refused */
+    /* The last step of an index that this leader has proposed, or 0 if that step was refused. */
+    raft_index index_step;
     uint64_t index_step_us; /* the time from which the pause before the next one counts */
     uint64_t elected_ms;    /* the cluster time at its election */
     bool tick_refused;
@@ -393,8 +394,8 @@ struct replica {
     raft_index fresh_next;
 
     bool stalled, doubted, shutting_down;
-    bool
-        may_hold_renewals; /* one has been proposed since replica_writes_release_renewals has last looked */
+    /* A renewal has been proposed since replica_writes_release_renewals last looked. */
+    bool may_hold_renewals;
     /* The core was sent RAFT_STALL, either for a real stall or because this member abstains. */
     bool core_stalled;
     uint64_t stalled_us;       /* when the present stall began */
@@ -581,8 +582,8 @@ void replica_install_continue(struct replica *replica);
 raft_index replica_retention_floor(const struct replica *replica);
 
 /* space.c */
-raft_id replica_successor(
-    const struct replica *replica); /* see replica_has_successor; 0 if there is none */
+/* Returns the voter that replica_has_successor refers to, or 0 if there is none. */
+raft_id replica_successor(const struct replica *replica);
 bool replica_has_space(const struct replica *replica, size_t bytes, bool deletes);
 /* Returns the bytes for writes, or for deletes, that a majority of the voters has. */
 uint64_t replica_majority_space(const struct replica *replica, bool deletes);

@@ -16,8 +16,8 @@ enum {
     RESERVATION_SWEEP = 9 << 20,
     /* A delete of everything takes a landmark and an event for each row, in the WAL and in kv.db. */
     RESERVATION_STATES = 5,
-    RESERVATION_NAMED =
-        3 << 10, /* the same for a key, whose row and landmark may each change a page */
+    /* The same for a key, whose row and landmark may each change a page. */
+    RESERVATION_NAMED = 3 << 10,
 };
 
 static uint64_t larger(uint64_t a, uint64_t b)

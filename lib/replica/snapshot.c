@@ -83,7 +83,8 @@ static void cut(struct replica *replica, uint64_t now_us)
     struct raft_event event = {.type = RAFT_COMPACTED, .now_us = now_us, .snapshot = &snapshot};
     struct membership m;
     raft_index index = replica->install == INSTALL_NONE ? where_to_cut(replica) : 0;
-    /* Only its first entries show that a cluster is new, and may begin in the latest format. */
+    /* A gated member keeps the first entries of its log, because only they show that the cluster is
+     * new and may begin in the latest format. */
     if (index == 0 || (replica_gated(replica) && index < founding_entries))
         return;
     const struct raft_configuration *configuration = raft_configuration_at(replica->raft, index);

@@ -188,8 +188,9 @@ static bool opens_gate(const struct replica *replica, const struct entry *e)
            command.op == COMMAND_UPGRADE;
 }
 
-/* A leader does not ask a member without space for writes how much an entry may delete. Unless it has
- * measured the delete, that member must therefore allow for the whole state. */
+/* Returns what a received entry is charged against the disk space. A leader does not ask a member
+ * without space for writes how much an entry may delete. Unless it has measured the delete, that
+ * member must therefore allow for the whole state. */
 static struct replica_charge entry_charge(const struct replica *replica, const struct entry *e)
 {
     struct command command;

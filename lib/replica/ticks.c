@@ -163,7 +163,8 @@ uint64_t replica_leases_overdue_ms(const struct replica *replica, uint64_t now_u
     return replica_cluster_time_paused(replica) ? 0 : now_ms - sooner(now_ms, due);
 }
 
-/* The entries of one call share its time by their weights. */
+/* Removes the applied ticks from the pending ones, and notes how long the last took. The entries of
+ * one call share its time by their weights. */
 void replica_ticks_applied(struct replica *replica, const struct replica_applied_entry *results,
                            size_t count, uint64_t now_us)
 {

@@ -97,7 +97,8 @@ struct timing_comparison {
     bool slow;
 };
 
-/* The figure of a member's links is that of its quickest one. A member's pauses lengthen all that it measures, so they are allowed
+/* Compares a resource of one member with those of the others. The figure of a member's links is
+ * that of its quickest one. A member's pauses lengthen all that it measures, so they are allowed
  * for, and a member whose event loop is slow is not blamed for anything else. */
 struct timing_comparison timing_compare(const struct timing_table *t, raft_id id,
                                         enum timing_resource resource);

@@ -439,7 +439,8 @@ static uint64_t gathers_until(const struct replica *replica)
                : 0;
 }
 
-/* A stalled member applies nothing, while the leases run on under its successor. */
+/* Returns whether this former leader is stalled, and may hold renewals that it cannot answer. A
+ * stalled member applies nothing, while the leases run on under its successor. */
 static bool strands_renewals(const struct replica *replica)
 {
     return replica->stalled && replica->may_hold_renewals && raft_leader(replica->raft) != 0 &&

@@ -15,7 +15,8 @@ void replica_count_refusal(struct replica *replica);
  * users make to their own credentials do not count, so those users cannot delay a change that waits for this. */
 bool replica_administrators_settled(const struct replica *replica);
 
-/* The first includes what is reserved for the writes that are not applied yet. */
+/* These return the used bytes and the limit of the write buffer. The used bytes include what is
+ * reserved for the writes that are not applied yet. */
 uint64_t replica_buffer_used(const struct replica *replica);
 uint64_t replica_buffer_max(const struct replica *replica);
 
