@@ -52,8 +52,8 @@ static const char *check_each_configuration(const struct raft_configurations *al
     return nullptr;
 }
 
-/* The configurations are known to be in order, so checking the second and the last covers them
- * all. */
+/* Checks the configurations against the log. The configurations are known to be in order, so
+ * checking the second and the last covers them all. */
 static const char *check_configurations(const struct raft *r)
 {
     const struct raft_configurations *all = &r->configurations;

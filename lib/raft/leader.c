@@ -19,7 +19,8 @@ static void follow_previous_configuration(struct raft *r)
         raft_progress_sync(r, &all->items[all->count - 2]);
 }
 
-/* Committing a no-op of our own term also commits all earlier entries (§3.6.2, §6.4). */
+/* Makes a candidate the leader, and appends its no-op. Committing a no-op of our own term also
+ * commits all earlier entries (§3.6.2, §6.4). */
 void raft_leader_start(struct raft *r)
 {
     ASSERT(r->state == RAFT_CANDIDATE && r->vote == r->options.id);

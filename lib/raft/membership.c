@@ -253,8 +253,8 @@ static int remove_member(struct raft *r, struct raft_configuration *c,
     return 0;
 }
 
-/* The new member first catches up as a learner. A single joint change then swaps the two
- * (§4.2.1, §4.3). */
+/* Begins the replacement of a member. The new member first catches up as a learner. A single joint
+ * change then swaps the two (§4.2.1, §4.3). */
 static int replace_member(struct raft *r, struct raft_configuration *c,
                           const struct raft_change *change)
 {

@@ -51,8 +51,9 @@ uint64_t raft_quorum(const struct raft *r, enum raft_quorum_of what)
     return value;
 }
 
-/* Two majorities may have only a doubted voter in common, which may be two nodes. All voters together contain the other
- * members of any majority. */
+/* Counts the votes of the members that have `flag`. A doubted vote counts only in a unanimous
+ * election: two majorities may have only a doubted voter in common, which may be two nodes, whereas
+ * all voters together contain the other members of any majority. */
 static enum raft_vote_result votes_of(const struct raft *r, uint32_t flag)
 {
     const struct raft_configuration *c = raft_latest(r);

@@ -356,8 +356,8 @@ struct raft_update {
      * entries of the message that was just stepped. */
     raft_index write_first;
     raft_index write_last;
-    const struct raft_internal_entry
-        *internal_entries; /* those of the written entries that the core created */
+    /* Those of the written entries that the core created. */
+    const struct raft_internal_entry *internal_entries;
     uint32_t internal_count;
 
     raft_index proposed_first; /* RAFT_PROPOSE: the index of the first new entry; 0 if refused */

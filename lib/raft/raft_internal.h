@@ -451,8 +451,8 @@ int raft_transfer_start(struct raft *r, raft_id to);
 void raft_transfer_advance(struct raft *r);
 void raft_transfer_tick(struct raft *r);
 void raft_transfer_stopped(struct raft *r); /* called when leadership is lost */
-void raft_transfer_leader_known(
-    struct raft *r);                      /* called when a leader, possibly this node, is known */
+/* Called when a leader, possibly this node, is known. */
+void raft_transfer_leader_known(struct raft *r);
 void raft_transfer_check(struct raft *r); /* called when the configuration has changed */
 struct raft_follower *raft_transfer_best_target(struct raft *r);
 /* Sends TIMEOUT_NOW to the best voter, if any voter responds. */

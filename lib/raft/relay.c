@@ -6,7 +6,8 @@
  */
 #include "lib/raft/raft_internal.h"
 
-/* A member that has a leader needs no relays, and the log of a candidate must stay as its vote requests describe it. */
+/* Returns whether this member has no leader and is no candidate. A member that has a leader needs
+ * no relays, and the log of a candidate must stay as its vote requests describe it. */
 static bool is_leaderless(const struct raft *r)
 {
     return r->leader == 0 && r->state != RAFT_CANDIDATE;

@@ -208,8 +208,9 @@ static void commit_reported(struct raft *r, raft_index index, raft_term term)
         raft_election_become_follower(r, r->term, 0);
 }
 
-/* A follower does not know the sender before the append is complete. A former leader can thus delay an election until its last
- * appends have arrived, but withholding a vote is always safe. */
+/* Counts a part of an append as contact. A follower does not know the sender before the append is
+ * complete. A former leader can thus delay an election until its last appends have arrived, but
+ * withholding a vote is always safe. */
 static void note_contact(struct raft *r, raft_id peer)
 {
     struct raft_follower *f = r->state == RAFT_LEADER ? raft_progress_find(r, peer) : nullptr;
