@@ -65,8 +65,8 @@ struct machine_read {
     bool bulky;   /* it may take long, so other reads may overtake it */
     bool late;    /* atomic: no client waits for the result any longer */
     bool skipped; /* result: not evaluated, because it was late or the machine is stopping */
-    /* If a key needs the disk, the state may fail with ERR_IO instead of waiting. `evaluate` is then called again later, and
-     * must start from the beginning. */
+    /* If this is set and a key needs the disk, the state may fail with ERR_IO instead of waiting.
+     * `evaluate` is then called again later, and must start from the beginning. */
     bool restartable;
     uint8_t restarts; /* result: how often that has happened, or MACHINE_RESTARTS_MAX */
 };
@@ -142,8 +142,8 @@ struct machine;
 int machine_start(const struct machine_options *options, struct machine **out, struct err *err);
 raft_index machine_start_applied(const struct machine *m);
 uint64_t machine_start_cluster_time_ms(const struct machine *m);
-const struct state_header *machine_start_header(
-    const struct machine *m); /* and after machine_open */
+/* Returns the header of the state that machine_start or machine_open has loaded. */
+const struct state_header *machine_start_header(const struct machine *m);
 /* Gives `auth` the users and roles of the state that machine_start or machine_open has loaded. Call it
  * once after each. */
 void machine_start_auth(struct machine *m, struct auth *auth);
@@ -181,8 +181,8 @@ void machine_end_at(struct machine *m, raft_index index);
  * page for each row. If the limit is below the usual one, the space of the WAL file is also
  * returned to the file system. For a higher one, see state_memtable_rows. Event loop only. */
 void machine_rows(struct machine *m, uint32_t max);
-const struct state_options *machine_state_options(
-    const struct machine *m); /* with the usual limits */
+/* Returns the options of the state, with the usual limits. */
+const struct state_options *machine_state_options(const struct machine *m);
 /* Passes the posted work to the state machine thread. Call it once in each loop iteration. */
 void machine_hand_over(struct machine *m);
 

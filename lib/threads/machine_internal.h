@@ -84,7 +84,7 @@ struct machine {
     bool bulky_last;
     struct worker *waiter;           /* NULL until a read needs the disk */
     _Atomic uint64_t waits_since_us; /* of the waiter's present page, or 0 */
-    uint32_t waiting;                /* reads that it has, or that are in `arrived` */
+    uint32_t waiting;                /* reads that the waiter has, or that are in `arrived` */
     uint64_t prefetch_until_us;
     bool leaves; /* shutting down: no more entries are applied */
 
@@ -137,8 +137,8 @@ struct machine {
     pthread_mutex_t mutex;
     struct state_limits limits;
     size_t sessions;
-    struct work_list
-        arrived; /* the waits that have ended, the newest first; the waiter adds them */
+    /* The waits that have ended, the newest first. The waiter adds them. */
+    struct work_list arrived;
     _Atomic uint64_t leases_expired; /* needs no mutex */
 };
 

@@ -90,7 +90,7 @@ static void wait_begin(struct machine *m, struct machine_read *r, struct kv_miss
     worker_post(m->waiter, &w->work);
 }
 
-/* The reads whose pages have arrived go before all others, the oldest first. */
+/* Queues the reads whose pages have arrived. They go before all others, the oldest first. */
 static void waits_end(struct machine *m)
 {
     struct work_list arrived = STAILQ_HEAD_INITIALIZER(arrived);
@@ -107,8 +107,9 @@ static void waits_end(struct machine *m)
 
 /* ---- evaluation ---- */
 
-/* A shutdown does not wait for reads, of which thousands may be queued. Late reads are
- * skipped too, because an overload would never end if they were still evaluated. */
+/* Evaluates a read, and finishes it or lets it wait for the disk. A shutdown does not wait for
+ * reads, of which thousands may be queued. Late reads are skipped too, because an overload would
+ * never end if they were still evaluated. */
 static void run_read(struct machine *m, struct machine_read *r, struct work_list *finished)
 {
     r->skipped = machine_is_stopped(m) || __atomic_load_n(&r->late, __ATOMIC_RELAXED);
@@ -149,7 +150,8 @@ static void run_slice(struct machine *m, struct work_list *reads, uint64_t batch
     }
 }
 
-/* The two queues take turns at going first while reads wait, or one could take each place that becomes free. */
+/* The two queues alternate in going first while reads wait for the disk, or one queue could take
+ * each place that becomes free. */
 bool machine_reads_run(struct machine *m, uint64_t batch_start_us, struct work_list *finished)
 {
     m->bulky_last = m->waiting > 0 && !m->bulky_last;
@@ -195,7 +197,8 @@ static void prefetch_key(void *self, const struct command_change *change)
     }
 }
 
-/* Plain puts, and the batches that mostly consist of them, do not read what they replace. */
+/* Returns whether applying the entry reads its keys. Plain puts, and the batches that mostly
+ * consist of them, do not read what they replace. */
 static bool reads_its_keys(const struct entry *e)
 {
     struct command c;

@@ -77,8 +77,8 @@ static int set_cluster(struct machine *m, struct err *err)
 
 /* ---- the state machine ---- */
 
-/* Entries must be applied without gaps, so once one is skipped at shutdown, all later ones are
- * too. */
+/* Returns whether the remaining applies are skipped. Entries must be applied without gaps, so once
+ * one is skipped at shutdown, all later ones are too. */
 static bool leaves_the_rest(struct machine *m)
 {
     if (!m->leaves && machine_is_stopped(m))
