@@ -10,7 +10,7 @@
 
 enum { CERTIFICATES_POLL_US = 1000000, CERTIFICATES_STOP_US = 100000 };
 
-/* Each item of the list is a request for a reload. */
+/* Reloads the TLS files. Each item of the list is a request for a reload. */
 static bool reload(void *self, struct work_list *asked)
 {
     struct tls **sets = self;

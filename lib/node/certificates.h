@@ -13,8 +13,8 @@ struct worker;
 /* All fields are NULL on a node without TLS. */
 struct certificates {
     struct tls *tls; /* of raftkv-node */
-    struct tls *
-        *sets; /* NODE_TLS_SETS of them, which may be NULL; the thread may outlive this struct */
+    /* NODE_TLS_SETS pointers, each of which may be NULL. The thread may outlive this struct. */
+    struct tls **sets;
     struct worker *reloader;
 };
 

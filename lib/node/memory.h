@@ -10,9 +10,9 @@
 
 struct memory_options {
     uint64_t limit, write_buffer, read_cache; /* each may be MEMORY_UNSET */
-    uint64_t
-        write_buffer_ceiling; /* a large store may raise a write buffer that was not given to this */
-    uint64_t room;            /* the limit before it was raised for the other options */
+    /* The size to which a large store may raise a write buffer whose size was not given. */
+    uint64_t write_buffer_ceiling;
+    uint64_t room; /* the limit before it was raised for the other options */
 };
 
 /* Returns the lowest limit of the process's cgroup and its ancestors, or MEMORY_UNSET. `root` is put

@@ -183,7 +183,8 @@ static void node_stop(struct node *n)
 
 /* ---- running ---- */
 
-/* Asking also makes the allocator return its free pages, which matters on a node without clients. */
+/* Warns now and then while memory is short. Asking the budget also makes the allocator return its
+ * free pages, which matters on a node without clients. */
 static void watch_memory(struct node *n, uint64_t now_us)
 {
     if (budget_allows(BUDGET_LARGE, 0) || now_us < n->warn_after_us)
@@ -237,7 +238,8 @@ static void turn_ends(void *argument)
     audit_file_turn(n->options.server.audit);
 }
 
-/* A node that is no member yet has nothing to catch up with, and whoever has started it must go on to start or add others. */
+/* Returns whether the node may report that it has started. A node that is no member yet has nothing
+ * to catch up with, and whoever has started it must go on to start or add others. */
 static bool has_started(struct node *n)
 {
     const struct replica *replica = member_replica(n->member);
@@ -419,8 +421,9 @@ static int node_start(struct node *n, struct err *err)
     return code ? code : member_start(n->member, err);
 }
 
-/* Freeing the loop removes its signal handlers, and the default action kills. The signals are
- * blocked so that a second one cannot change the exit status. It then waits for the next run, if there is one. */
+/* Blocks or unblocks the signals that the loop handles. Freeing the loop removes its signal
+ * handlers, and the default action kills. The signals are blocked so that a second one cannot
+ * change the exit status. It then waits for the next run, if there is one. */
 static void mask_signals(int how)
 {
     sigset_t set;

@@ -32,15 +32,18 @@ static struct {
     bool started;
 } teller = {.mutex = PTHREAD_MUTEX_INITIALIZER, .news = PTHREAD_COND_INITIALIZER};
 
-/* A node that opens its files again has SIGTERM blocked, and must not prolong the time that systemd gives it to stop. */
+/* Returns whether a SIGTERM is pending. A node that opens its files again has SIGTERM blocked, and
+ * must not prolong the time that systemd gives it to stop. */
 static bool stop_is_pending(void)
 {
     sigset_t pending;
     return sigpending(&pending) == 0 && sigismember(&pending, SIGTERM) == 1;
 }
 
-/* The extension is a message of its own, because it also postpones the watchdog, which a keep-alive in the same message would
- * undo. One sync of a large file may take longer than the watchdog allows the event loop. */
+/* Sends a keep-alive and extends systemd's timeout, if the work on the files has made progress. The
+ * extension is a message of its own, because it also postpones the watchdog, which a keep-alive in
+ * the same message would undo. One sync of a large file may take longer than the watchdog allows
+ * the event loop. */
 static void tell_progress(void)
 {
     if (!progress_take() || stop_is_pending())

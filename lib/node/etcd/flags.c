@@ -116,7 +116,7 @@ static const char *expected(const struct flag *flag)
     return forms[flag->type];
 }
 
-/* `spelling` is the name by which the user has given it. */
+/* Sets a flag from its text. `spelling` is the name by which the user has given the flag. */
 static int assign(struct flags *f, const struct flag *flag, const char *spelling, const char *text,
                   bool yaml, struct err *err)
 {

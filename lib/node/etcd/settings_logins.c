@@ -15,7 +15,7 @@ struct token_options {
     int64_t ttl_ns;
 };
 
-/* As in etcd, an unknown option is no error. */
+/* Reads the options of --auth-token. As in etcd, an unknown option is no error. */
 static int read_options(const char *list, struct token_options *o, struct err *err)
 {
     for (struct slice item; settings_next_item(&list, &item);) {

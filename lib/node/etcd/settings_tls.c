@@ -82,7 +82,8 @@ static const char *suite_named(struct slice name)
     return nullptr;
 }
 
-/* As in etcd, the list does not restrict TLS 1.3. If it leaves nothing for TLS 1.2, that version is off. */
+/* Chooses the versions of TLS and the cipher suites. As in etcd, the list does not restrict TLS
+ * 1.3. If it leaves nothing for TLS 1.2, that version is off. */
 static int choose_protocol(struct flags *f, struct etcd_settings *s, struct tls_rules *out,
                            struct err *err)
 {

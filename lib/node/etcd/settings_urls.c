@@ -183,7 +183,8 @@ int settings_advertise(struct flags *f, struct etcd_settings *s, struct err *err
 
 /* ---- the initial cluster ---- */
 
-/* `groups` has the URLs of each member of `m->cluster`. */
+/* Adds one NAME=URL item of --initial-cluster. `groups` has the URLs of each member of
+ * `m->cluster`. */
 static int add_founder(struct member_options *m, struct url_group *groups, struct slice item,
                        struct err *err)
 {
