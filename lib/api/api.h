@@ -139,8 +139,8 @@ struct api_read_options {
     bool monotonic;        /* even a stale read is not behind any version of server_shows */
     bool no_snapshot;      /* scan, lookup: each page shows the present; excludes `has_at` */
     bool has_at;           /* get, scan, count: read the state as of `at` */
-    uint64_t
-        at; /* a version, or a HISTORY_POINT_TIME, for which each shard finds its own version */
+    /* A version, or a HISTORY_POINT_TIME, for which each shard finds its own version. */
+    uint64_t at;
 };
 #define API_AT_NOW UINT64_MAX /* as `at`: the present version, which a scan's cursor then keeps */
 
@@ -305,7 +305,8 @@ struct api_response {
     /* For a segment: the border at which the next one starts. It is empty after the last. */
     struct slice segment_end;
     bool results_gone; /* only the outcome, version and timestamp are known */
-    int cause;         /* for a shard's call: that of the error which `page` encodes without it */
+    /* For a shard's call: the cause of the error in `page`, whose encoding has no field for it. */
+    int cause;
     union {
         struct {
             uint64_t version, timestamp_ms;
@@ -403,7 +404,8 @@ struct api_responder {
     bool (*event)(struct api_call *call, const struct api_response *event);
     /* Returns whether the client has cancelled the call or disconnected. */
     bool (*gone)(const struct api_call *call);
-    /* Optional: whether the client has closed its side, which is all that shows of one that has given up over HTTP/1. */
+    /* Optional. Returns whether the client has closed its side of the connection. Over HTTP/1, that
+     * is the only sign that a client has given up. */
     bool (*ended)(const struct api_call *call);
 };
 
@@ -429,9 +431,10 @@ struct api_call {
     const struct api_row_encoder *rows; /* for get and scan */
 
     /* Set by the server, which sees each response before the responder does. */
-    enum outcome refused_outcome; /* of a refusal; unknown once an attempt may have taken effect */
-    bool decoded;                 /* the request has its arguments; see server_reject */
-    bool routed;                  /* the router of shards has taken it over */
+    /* The outcome that a refusal reports. It is unknown once an attempt may have taken effect. */
+    enum outcome refused_outcome;
+    bool decoded; /* the request has its arguments; see server_reject */
+    bool routed;  /* the router of shards has taken it over */
     api_finisher *finish;
     void *server;
     struct api_guard guard;

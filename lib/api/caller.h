@@ -40,10 +40,10 @@ struct api_caller {
     bool shard; /* another shard has forwarded it; the proof is API_ASSERTED, and it is direct */
     bool for_shard;   /* this node makes the call in order to serve such a request */
     bool insider;     /* see server_is_insider */
-    bool holds_login; /* the call belongs to a stream that does; see server_hold_login */
+    bool holds_login; /* the call's stream holds its login; see server_hold_login */
     enum api_protocol protocol;
     uint8_t address[16]; /* of the connection's other end: IPv6, or IPv4 mapped to it */
-    uint8_t client[16];  /* that of the client for which a node has forwarded it; zeros: unknown */
+    uint8_t client[16];  /* the client's address if a node has forwarded the call; zeros: unknown */
     uint64_t connection; /* identifies the connection among those that are open; 0: unknown */
     /* A token or password takes precedence over a certificate; see server_visitor_credentials. */
     struct api_credentials credentials;
@@ -64,9 +64,10 @@ struct api_clients {
     size_t count;
     uint8_t addresses[API_CLIENTS_MAX + 1][16]; /* the decoder needs the last one as spare room */
 };
-/* Returns `out`. */
+/* Writes the value of API_CLIENTS_HEADER for `count` addresses, and returns `out`. */
 const char *api_clients_text(const uint8_t *addresses, size_t count,
                              char out[API_CLIENTS_TEXT_BYTES]);
-void api_clients_read(const char *text, struct api_clients *out); /* `text` may be NULL */
+/* Decodes the value of API_CLIENTS_HEADER. `text` may be NULL. */
+void api_clients_read(const char *text, struct api_clients *out);
 
 #endif

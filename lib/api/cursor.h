@@ -15,8 +15,8 @@
 struct scan_cursor {
     struct buf prefix, start, end, after;
     bool reverse, keys_only;
-    bool
-        inclusive; /* `after` is the border of a shard or the end of a folder, and so is included */
+    /* Whether `after` is included, because it is the border of a shard or the end of a folder. */
+    bool inclusive;
     uint64_t at;   /* as in struct api_read_options; 0: each page shows the present */
     uint64_t time; /* the HISTORY_POINT_TIME at which the next shard is read; 0: none */
 };
@@ -50,8 +50,9 @@ struct index_query;
 bool cursor_is_lookup(struct slice text); /* it need not be valid */
 int lookup_cursor_encode(const struct index_query *query, uint64_t restored, struct slice next,
                          struct slice versions, struct buf *out);
-/* Sets those three fields of the query, and `versions`. They point into `storage`, which the caller must release, also
- * after an error. */
+/* Decodes the cursor of a lookup into the query's cursor, reverse and keys_only, and into
+ * `versions`. The slices point into `storage`, which the caller must release, also after an
+ * error. */
 int lookup_cursor_decode(struct slice text, uint64_t restored, struct index_query *query,
                          struct slice *versions, struct buf *storage, struct err *err);
 

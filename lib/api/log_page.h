@@ -20,8 +20,8 @@ struct log_query {
     raft_index after; /* 0 asks only for the end of the log */
     /* Identifies the archive for which the log is held. If it is 0, the following fields are ignored. */
     uint64_t archive;
-    raft_index
-        archived; /* the archive has the log up to here; 0: it begins at the page's `after` */
+    /* The archive has the log up to this index. 0 means that it begins at the page's `after`. */
+    raft_index archived;
     uint64_t archived_ms; /* a `complete_ms` up to which it can be restored; 0: none yet */
     enum archive_trouble trouble;
 };

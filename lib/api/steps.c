@@ -168,7 +168,8 @@ bool api_range_is_explicit(const struct api_scan *range)
     return any;
 }
 
-/* The range is the intersection of the prefix and the bounds, as for a scan. */
+/* Adds the step of a range delete. Its range is the intersection of the prefix and the bounds, as
+ * for a scan. */
 static int add_range(struct builder *b, const struct api_scan *range)
 {
     const struct slice bounds[] = {range->prefix, range->start, range->end};

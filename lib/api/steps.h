@@ -4,8 +4,10 @@
 
 #include "lib/api/api.h"
 
-/* An addition that names no lease keeps that of its key. Between shards, an explicit `keep_lease` travels as one of these
- * leases, because 0.5.0 has the opposite default. In encoded steps the TTL is added to them. They never reach the log. */
+/* Two values of `lease` that stand for an explicit `keep_lease`. An addition that names no lease
+ * keeps that of its key. Between shards, an explicit `keep_lease` travels as one of these values,
+ * because release 0.5.0 has the opposite default. In encoded steps the TTL is added to them. They
+ * never reach the log. */
 #define API_LEASE_KEPT     (UINT64_C(2) << 62)
 #define API_LEASE_REPLACED (UINT64_C(3) << 62)
 /* For a decoder that has found `keep_lease`. Returns NULL, or what is wrong with that field. */

@@ -65,8 +65,8 @@ struct api_error {
     /* For standby: the URLs of the partner's members, separated by commas. It is borrowed, may be NULL, and is
      * not decoded. */
     const char *primary;
-    const struct api_owner
-        *owner;            /* for wrong_shard; it is borrowed, may be NULL, and is not decoded */
+    /* The owner of the key, for wrong_shard. It is borrowed, may be NULL, and is not decoded. */
+    const struct api_owner *owner;
     unsigned auth_refusal; /* enum auth_refusal, for API_AUTH_READ and API_AUTH_CHANGE; 0: none */
     int cause;             /* enum err_cause; it travels in CAUSE_HEADER, and not in the body */
 };
@@ -127,8 +127,9 @@ struct api_member {
     int64_t last_contact_ms; /* -1: unknown, which is null in JSON */
     bool reachable;
     /* The remaining fields are only for API_ETCD_URLS. */
-    const char
-        *etcd_url; /* borrowed, and NULL if unknown; raftkv-etcd has a list, separated by commas */
+    /* The member's URL for etcd's API. It is borrowed, and NULL if unknown. raftkv-etcd has a list,
+     * separated by commas. */
+    const char *etcd_url;
     const char *etcd_name; /* borrowed; what raftkv-etcd was given for `name`, or NULL if unknown */
     bool auto_promote;     /* it is a learner that becomes a voter by itself */
     bool unclaimed;        /* no node has started as this member yet; see lib/member/etcd */
@@ -161,7 +162,7 @@ struct api_alarm {
 
 /* How a node is operated; lib/api_http/openapi.json describes the fields. */
 struct api_setup {
-    uint64_t time_ms; /* its wall clock; 0: an earlier release, which sends none of these */
+    uint64_t time_ms; /* the node's wall clock; 0: an earlier release, which sends no setup */
     uint64_t trust;   /* a hash of its authorities of members and its revocation lists */
     bool replaces_etcd, bootstraps, insecure, expects_archive, archived, scraped;
 };
@@ -190,8 +191,8 @@ struct api_node {
     raft_id leader_id; /* 0: none is known */
     bool learner;
     bool repairing; /* it has no state until it has repaired its files */
-    bool
-        lacks_space; /* this member does, a majority of the voters does, or the quota is exceeded */
+    /* This member or a majority of the voters lacks disk space, or the quota is exceeded. */
+    bool lacks_space;
     uint32_t alarm_count;
     struct api_alarm alarms[RAFT_MEMBERS_MAX];
 };

@@ -90,8 +90,8 @@ struct api_watch {
      * version that they have had, so a row may stand in for a trimmed put there. It shares its connection
      * with others, and so has a limit of its own. It waits for a leader until the call's timeout. */
     bool etcd;
-    bool
-        patient; /* with `etcd`: the watch waits for a leader, and stays open without one, for ever */
+    /* With `etcd`: the watch waits for a leader, and stays open without one, for ever. */
+    bool patient;
     /* With `patient` and API_WATCH_VERSION: a node without a leader begins the watch from its own state,
      * if it would answer a serializable read, and has applied all versions before `from`. */
     bool serializable;
