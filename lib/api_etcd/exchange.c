@@ -194,8 +194,9 @@ void etcd_identify(struct etcd_exchange *x, const struct server_visitor *visitor
                                    &caller->credentials);
 }
 
-/* A call that lasts outlives the age and the eviction of its login. This node may have to catch up before it knows that login,
- * so the call tries to hold it at each of its steps. */
+/* Lets a call that is not unary hold its login, so that the call outlives the login's expiry and
+ * eviction. This node may have to catch up before it knows that login, so the call tries again at
+ * each of its steps. */
 static void hold_login(struct etcd_exchange *x)
 {
     if (x->method->serve == etcd_lease_keep_alive)
@@ -322,9 +323,10 @@ static void serve_again(void *exchange)
 }
 
 /* etcd keeps a call waiting during an election, and so its clients do not repeat a write that has
- * failed, and do not turn to another member. This covers what the server's queue does not hold: reads, calls to a member that
- * is starting or cut off, and the refusals of a leader that runs release 0.5.0.
- * The last attempt leaves time for an answer, so that it does not end as a timeout. */
+ * failed, and do not turn to another member. Postponing covers what the server's queue does not
+ * hold: reads, calls to a member that is starting or cut off, and the refusals of a leader that
+ * runs release 0.5.0. The last attempt leaves time for an answer, so that the call does not end as
+ * a timeout. */
 bool etcd_postpone(struct etcd_exchange *x, const struct api_error *e)
 {
     struct etcd_api *api = x->api;

@@ -119,7 +119,7 @@ struct etcd_exchange {
     kv_version password;      /* of a duplex call; see server_still_admits */
     struct slice request;     /* of a unary call */
     struct loop_timer *again; /* while it is postponed */
-    uint64_t postponed_ms;    /* from its arrival until it was last served again */
+    uint64_t postponed_ms;    /* the time from the call's arrival until its latest attempt */
 };
 
 /* Sets the caller's address and credentials. `proof` is what the client has sent as its token or as

@@ -208,7 +208,8 @@ static void handle(void *self, struct http_request *r)
 static bool screened_out(struct etcd_api *api, struct http_request *r, struct route route)
 {
     const char *length = route.method ? http_request_header(r, "Content-Length", nullptr) : nullptr;
-    const size_t bytes = length ? strtoull(length, nullptr, 10) / 4 * 3 : 0; /* without base64 */
+    /* The size of the body once its base64 is decoded. */
+    const size_t bytes = length ? strtoull(length, nullptr, 10) / 4 * 3 : 0;
     if (bytes <= ETCD_UNSCREENED_BYTES)
         return false;
     struct gateway_proof space = {{}};

@@ -18,7 +18,8 @@ struct http_status {
     const char *phrase;
 };
 
-/* etcd 3.7 has the mapping of grpc-gateway 2. */
+/* Returns the HTTP status for a status of gRPC. The mapping is that of grpc-gateway 2, which etcd
+ * 3.7 uses. */
 static struct http_status http_status_of(enum grpc_status status)
 {
     static const struct http_status statuses[GRPC_STATUSES] = {

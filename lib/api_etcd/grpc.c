@@ -149,7 +149,9 @@ static bool turned_away(struct etcd_api *api, struct grpc_call *call, const stru
     return true;
 }
 
-/* A connection that is occupied under a wider limit gives no right to a narrower one, because the new call may outlast the others. */
+/* Returns whether a long call of this kind may occupy its connection. A connection that is occupied
+ * under a wider limit gives no right to a narrower one, because the new call may outlast the
+ * others. */
 static bool may_occupy(const struct etcd_api *api, const struct grpc_call *call, enum occupant who)
 {
     if (shared_port_admits(api->port, who, grpc_connection_occupied(call)))

@@ -40,7 +40,8 @@ extern const size_t etcd_method_count;
 const struct etcd_method *etcd_method_named(const char *name);
 const struct etcd_method *etcd_method_at(struct slice path);
 bool etcd_method_vital(const struct etcd_method *m); /* see server_vital; `m` may be NULL */
-enum occupant etcd_method_occupant(const struct etcd_method *m); /* unless it is ETCD_UNARY */
+/* Returns how a call of this method occupies its connection. The method must not be ETCD_UNARY. */
+enum occupant etcd_method_occupant(const struct etcd_method *m);
 /* Writes the message of Unimplemented for a method without `serve`, or for NULL. */
 enum { ETCD_UNIMPLEMENTED_BYTES = 256 };
 void etcd_unimplemented(const struct etcd_method *method, char out[ETCD_UNIMPLEMENTED_BYTES]);

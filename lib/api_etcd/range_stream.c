@@ -11,8 +11,9 @@
 enum {
     ENVELOPE_BYTES = 128,
     CHUNK_ROWS = 1 << 16,
-    SHRINK =
-        16, /* another shard knows only the limit on rows, which is lowered if they are too large */
+    /* The factor by which the limit on rows is lowered if they are too large. Another shard knows
+     * only that limit. */
+    SHRINK = 16,
 };
 
 struct range_stream {

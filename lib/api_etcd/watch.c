@@ -111,8 +111,9 @@ static void insert(struct etcd_stream *s, struct etcd_watcher *w)
     s->watchers[at] = w;
 }
 
-/* Ending all watches of a stream must not take quadratic time. The shorter side therefore moves, and a stream that has ended
- * only counts them, unless it is cancelling them itself. */
+/* Removes a watcher from its stream's array. Ending all watches of a stream must not take quadratic
+ * time. The shorter side of the array therefore moves, and a stream that has ended only counts its
+ * watchers, unless it is cancelling them itself. */
 static void take_out(struct etcd_stream *s, const struct etcd_watcher *w)
 {
     const size_t each = sizeof(struct etcd_watcher *);

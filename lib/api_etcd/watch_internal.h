@@ -66,7 +66,7 @@ struct etcd_stream {
     struct etcd_watches *all;
     LIST_ENTRY(etcd_stream) link;
     struct etcd_watcher **watchers; /* sorted by id; not valid once the stream has ended */
-    struct etcd_watcher **slots;    /* the allocation within which they lie */
+    struct etcd_watcher **slots;    /* the allocation within which `watchers` lies */
     size_t count, space;
     int64_t next_id;
     bool held;
