@@ -16,8 +16,8 @@ enum {
     GRPC_MISS_BYTES = 32,
     GRPC_LOCK_RESERVE_MS = 1000, /* of a deadline, for the attempt that ends the wait for a lock */
     GRPC_ANSWER_BYTES = 160 << 20,
-    GRPC_ANSWER_US =
-        100000, /* at most this much of a deadline is reserved for delivering the response */
+    /* At most this much of a deadline is reserved for delivering the response. */
+    GRPC_ANSWER_US = 100000,
 };
 
 /* ---- errors ---- */
