@@ -84,7 +84,8 @@ int decode_upgrade(struct http_exchange *x, struct slice, struct err *err)
     code = code ? code : query_timeout(&p[0], &q->timeout_ms, err);
     code = code ? code : query_flag(&p[1], &q->redirect, err);
     code = code ? code : query_number(&p[2], API_NUMBER_MAX, &format, err);
-    /* A program that repeats the bare request must not close the way back to the last release. */
+    /* A request without a format means the oldest served one, so that a program which repeats that
+     * request does not close the way back to the last release. */
     q->change.format = p[2].seen ? format : STATE_FORMAT_SERVED;
     query_release(p, 3);
     if (code == 0 && (q->change.format < STATE_FORMAT_3 || q->change.format > STATE_FORMAT_LATEST))

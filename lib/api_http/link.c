@@ -72,7 +72,8 @@ static int decode_written(const struct api_request *q, struct slice body, struct
     return 0;
 }
 
-/* This node has accepted the format's number, so the leader does not know it. */
+/* Rewords the leader's bad_request for an upgrade. This node has accepted the format's number, so
+ * the leader must run a release that does not know that format. */
 static void explain_unknown_format(const struct server_attempt *attempt, struct api_error *e)
 {
     api_error_set(e, ERR_CONFLICT, OUTCOME_NOT_APPLIED,
@@ -82,8 +83,9 @@ static void explain_unknown_format(const struct server_attempt *attempt, struct 
     e->retryable = false;
 }
 
-/* The leader has refused this node, perhaps just after its removal. The client's own credentials are not at fault,
- * so it should try another member. */
+/* Rewords the error of a leader that has refused this node's certificate, perhaps just after this
+ * node's removal. The client's own credentials are not at fault, so the client should try another
+ * member. */
 static void explain_refused_node(const struct server_attempt *attempt, struct api_error *e)
 {
     const struct api_error told = *e;

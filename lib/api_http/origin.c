@@ -40,7 +40,8 @@ static bool same_host(const char *host, size_t len, const char *other, size_t ot
     return len == url_name_bytes(other, other_len) && strncasecmp(host, other, len) == 0;
 }
 
-/* `urls` is a comma-separated list, or NULL. */
+/* Returns whether `host` is the host of one of the URLs, which are a comma-separated list or
+ * NULL. */
 static bool host_of_url(const char *host, size_t len, const char *urls)
 {
     for (const char *at = urls; at && (at = strstr(at, "://")) != nullptr;) {
@@ -57,7 +58,7 @@ static size_t without_port(const char *host)
     return colon && (host[0] != '[' || colon[-1] == ']') ? (size_t)(colon - host) : strlen(host);
 }
 
-/* `list` may be NULL. */
+/* Returns whether `host`, without its port, is in a comma-separated list, which may be NULL. */
 static bool whitelisted(const char *list, const char *host)
 {
     size_t len = without_port(host), skip = len > 2 && host[0] == '[';

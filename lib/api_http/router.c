@@ -369,7 +369,8 @@ static bool admit_encoding(struct http_api *api, struct http_request *r,
 static int check_headers(const struct http_request *r, const struct http_route *route,
                          struct api_caller *caller, struct err *err)
 {
-    bool for_keys = strstr(route->path, "/kv") != nullptr; /* their decoders check conditions */
+    /* The decoders of the routes for keys check the conditions themselves. */
+    bool for_keys = strstr(route->path, "/kv") != nullptr;
     unsigned count = 0;
     *caller = (struct api_caller){.member = has_peer_path(r) || forwarded(r)};
     if (route->body != BODY_PEER &&
