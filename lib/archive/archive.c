@@ -15,7 +15,9 @@ enum {
     PAUSE_DOUBLINGS = 4,
     STOP_POLL_US = 100000,
     NOTE_US = 30000000,
-    LONE_FAILURES = 3, /* in a row, before which no object is given up */
+    /* An object is not given up before it has failed this often in a row while others could be
+     * read. */
+    LONE_FAILURES = 3,
     WITNESS_BYTES_MAX = 64 << 10,
 };
 
@@ -37,7 +39,7 @@ static bool pause_for(const struct archive *a, uint64_t time_us)
     return !is_stopped(a);
 }
 
-/* Announces the next attempt, and waits for it. Returns false if it was stopped. */
+/* Announces the next attempt, and waits for it. Returns false if the archive was stopped. */
 static bool back_off(struct archive *a, unsigned failures, uint64_t left_us, const struct err *why)
 {
     const uint64_t now_us = clock_now_us();
@@ -50,7 +52,8 @@ static bool back_off(struct archive *a, unsigned failures, uint64_t left_us, con
     return pause_for(a, (uint64_t)PAUSE_US << MIN(failures - 1, PAUSE_DOUBLINGS));
 }
 
-/* A bucket that has never answered probably has a wrong address, so that is reported at once. */
+/* Decides whether a failed step is repeated, and if so waits for the next attempt. A bucket that
+ * has never answered probably has a wrong address, so its failure is reported at once. */
 static bool repeats_step(void *archive, unsigned failures, const struct err *why)
 {
     struct archive *a = archive;
@@ -68,14 +71,15 @@ static bool repeats(struct archive *a, int code, unsigned failures, const struct
     return code == ERR_UNREACHABLE && repeats_step(a, failures, why);
 }
 
-/* Storage reports damage as an error more often than as wrong bytes. */
+/* Returns whether this error of a read may mean that the object is damaged. Storage reports damage
+ * as an error more often than as wrong bytes. */
 static bool may_be_damage(int code)
 {
     return code == ERR_CORRUPT || code == ERR_IO;
 }
 
-/* Returns whether another object can be read at the first attempt. It must exist, because a service answers for a missing one
- * without its disks and its key management. */
+/* Returns whether another object can be read at the first attempt. That object must exist, because
+ * a service answers for a missing one without its disks and its key management. */
 static bool reads_others(struct archive *a, const struct object *o, struct buf *scratch)
 {
     for (size_t kind = OBJECT_KINDS; kind-- > 0;) {
@@ -91,8 +95,10 @@ static bool reads_others(struct archive *a, const struct object *o, struct buf *
     return false;
 }
 
-/* A service fails on a damaged object as it does in a passing fault of some of its servers, so only time tells them apart.
- * Damaged objects that follow each other share that time. A disk's error needs none, because the system has tried again. */
+/* Reads an object with retries, and returns ERR_CORRUPT if it keeps failing while others can be
+ * read. A service fails on a damaged object as it does in a passing fault of some of its servers,
+ * so only time tells the two apart. Damaged objects that follow each other share that time. A
+ * disk's error needs no wait, because the system has already tried again. */
 static int fetch(struct archive *a, const struct object *o, const char *name, struct buf *sealed,
                  struct err *err)
 {

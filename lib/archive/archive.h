@@ -8,7 +8,8 @@
 #include "lib/archive/object.h"
 
 enum { ARCHIVE_PATIENCE_MS = 300000 }; /* of a long job */
-/* A service must fail on one object for so long before that counts as damaged. It is as long, but the simulator lowers it. */
+/* The time of doubt: a service must fail on one object for so long before the object counts as
+ * damaged. It equals ARCHIVE_PATIENCE_MS, but the simulator lowers it. */
 extern const uint32_t archive_doubt_ms_default;
 
 /* What it points to must outlive the archive. The functions get bucket.self, and may be NULL. Any thread may call bucket.stop. */
@@ -29,11 +30,13 @@ struct archive {
     struct archive_options options;
     struct bucket *bucket;
     struct prefetch *prefetch;
-    struct object damaged;                 /* the last one that archive_read has found so */
-    struct object witnesses[OBJECT_KINDS]; /* of each kind, the last small one that was listed */
-    _Atomic uint64_t answered_us;          /* when the bucket last answered; 0 if it has not yet */
-    bool yields;     /* the caller can do without what it reads; see archive_read */
-    bool has_waited; /* the latest read has failed for the whole time of doubt */
+    struct object damaged; /* the last object that archive_read has found damaged */
+    /* Of each kind, the last small object that was listed. Reading one shows whether a failure
+     * concerns only one object. */
+    struct object witnesses[OBJECT_KINDS];
+    _Atomic uint64_t answered_us; /* when the bucket last answered; 0 if it has not yet */
+    bool yields;                  /* the caller can do without what it reads; see archive_read */
+    bool has_waited;              /* the latest read has failed for the whole time of doubt */
     uint64_t failing_us,
         noted_us; /* since when the present step fails, and when that was last noted */
 };

@@ -15,7 +15,8 @@
 
 enum { MANIFEST_NUMBERS = 4 };
 
-/* The linker can replace a variable only outside the file that defines it. */
+/* This is not defined in archive.c, because the linker can replace a variable only outside the file
+ * that defines it. */
 const uint32_t archive_doubt_ms_default = ARCHIVE_PATIENCE_MS;
 
 struct object base_new(const struct archive *a, uint64_t line, const struct backup_facts *facts)

@@ -85,7 +85,8 @@ static int refuse_disproved(struct archive *a, struct extracted *s, struct err *
     return r.differs || !archive_is_at_fault(code) ? code : 0;
 }
 
-/* If `yields` is set, a base that the service fails to read gives ERR_AGAIN within seconds. */
+/* Builds the wanted state from one base and the log after it. If `yields` is set, a base that the
+ * service fails to read gives ERR_AGAIN within seconds. */
 static int build_from(struct archive *a, struct extracted *s, struct object *base, bool yields,
                       struct err *err)
 {
@@ -120,7 +121,7 @@ static int build_from(struct archive *a, struct extracted *s, struct object *bas
     return code ? code : prove(a, s, err);
 }
 
-/* Returns the usable base before this one from which the log leads to it, or NULL. */
+/* Returns the latest usable base before `base` from which the log leads to `base`, or NULL. */
 static struct object *substitute_for(const struct line *l, struct object *base)
 {
     for (const struct window *w = l->windows; w < l->windows + l->window_count; w++) {
@@ -133,7 +134,8 @@ static struct object *substitute_for(const struct line *l, struct object *base)
     return nullptr;
 }
 
-/* A base that is passed over stays usable. If its substitute is damaged or refused, it is thus read again, and with patience. */
+/* A base that is passed over stays usable. If its substitute is damaged or refused, the base is
+ * thus read again, and then for the whole time of doubt. */
 int extract_build(struct archive *a, struct extracted *s, struct err *err)
 {
     struct object *const best = extract_base(s);

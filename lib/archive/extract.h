@@ -16,12 +16,13 @@ struct extract_request {
 
 struct extracted {
     struct line *line;
-    const struct object *base;  /* from which it was built */
+    const struct object *base;  /* the base from which the state was built */
     struct workspace workspace; /* its state file is a verified backup */
     struct backup_facts facts;
     kv_version version;
-    uint64_t
-        time_ms; /* at which the cluster had this state; for a base without a timeline, shortly after */
+    /* The time at which the cluster had this state. For a base without a timeline, it is shortly
+     * after that. */
+    uint64_t time_ms;
     struct shard_map *map; /* of zeros unless the cluster was a shard */
 
     /* The replay ends at this index, or at `wanted` unless that is 0. */

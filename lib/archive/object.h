@@ -40,8 +40,10 @@ enum object_kind {
     OBJECT_KINDS
 };
 
-/* A fault record that cannot be deleted is replaced by one whose KIND is higher by this. The first, third and so on say that the
- * object could not be read, and the others that it has been read again. Release 0.5.0 ignores all but the first. */
+/* The step between the KINDs of successive fault records of one object. A record that cannot be
+ * deleted is replaced by one whose KIND is higher by this step. The first, third and so on say that
+ * the object could not be read, and the others that it has been read again. Release 0.5.0 ignores
+ * all but the first. */
 enum { FAULT_KIND_STEP = OBJECT_LOG + 1 };
 
 /* What the replay from the previous base has shown. The numbers are stored. */

@@ -17,8 +17,8 @@ struct retention_request {
     struct retention policy;
     struct object border;
     uint64_t wall_ms;
-    uint64_t
-        base_interval_ms; /* the last base counts as at most so much later than the one before */
+    /* The last base counts as at most this much later than the one before. */
+    uint64_t base_interval_ms;
 };
 
 struct retention_plan {

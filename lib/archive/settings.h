@@ -14,8 +14,8 @@ struct archive_settings {
     uint64_t id;     /* by which the nodes know the archive */
     struct retention retention;
     uint32_t key;
-    bool
-        damaged; /* the record is not shown to be authentic, so it may only lengthen the retention */
+    /* The record is not shown to be authentic, so it may only lengthen the retention. */
+    bool damaged;
     /* The ids that other archivers have drawn, which made their first start at the same moment. */
     uint64_t rivals[SETTINGS_RIVALS_MAX];
     size_t rival_count;

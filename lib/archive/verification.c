@@ -77,7 +77,8 @@ static int read_logs(struct verifier *v, struct err *err)
     return code;
 }
 
-/* A part has been read if its base is usable. */
+/* Returns whether the verification has read an object. A part has been read if its base is
+ * usable. */
 static bool was_read(const struct line *l, const struct object *o)
 {
     for (size_t i = 0; o->kind == OBJECT_PART && i < l->bases.count; i++)

@@ -69,8 +69,9 @@ struct feed {
 
     bool checking;
     uint64_t check_due_us, scrubbed_us;
-    struct object
-        read_until; /* the log objects that a border there would promise have not been read back */
+    /* How far the checker has read the log back, in the form of a border. The log objects that such
+     * a border would retain have not been read back yet. */
+    struct object read_until;
     raft_index checked; /* this archiver's own objects up to this entry have been read back */
     struct failure check_failure;
 
@@ -83,9 +84,10 @@ struct feed {
 
 struct archiver {
     const struct archiver_options *options;
-    _Atomic uint64_t stop_us;       /* when it was told to stop; 0 until then */
-    atomic_bool line_lacks_base;    /* a new one does, for which any other base is interrupted */
-    pthread_mutex_t settings_mutex; /* lets one thread at a time do that work */
+    _Atomic uint64_t stop_us; /* when the archiver was told to stop; 0 until then */
+    /* A new line has no base yet, so any other base that is being taken is interrupted. */
+    atomic_bool line_lacks_base;
+    pthread_mutex_t settings_mutex; /* lets one thread at a time load or store the settings */
 
     pthread_mutex_t mutex;
     pthread_cond_t changed;
@@ -135,8 +137,8 @@ struct discovery {
     struct client_options how;
     struct client *endpoints;
     struct client_reply reply;
-    char at[LIMIT_ENDPOINTS]
-           [HEX128_BYTES]; /* the cluster that has last answered at each endpoint */
+    /* The cluster that has last answered at each endpoint. */
+    char at[LIMIT_ENDPOINTS][HEX128_BYTES];
     struct topology found; /* the clusters that answer now */
     char chosen[HEX128_BYTES];
     bool sharded;      /* the last survey has found a store of shards */

@@ -196,8 +196,9 @@ static enum base_verdict replay(struct attempt *t, struct err *why)
     return code == 0 ? BASE_VERIFIED : r.differs ? BASE_DISPROVED : BASE_FAILED;
 }
 
-/* A bucket that refuses or does not answer says nothing of its objects, so the base gets no verdict. Only a successful
- * replay may end an earlier alert, though. */
+/* Reports that the verification of a base has failed. A bucket that refuses or does not answer says
+ * nothing of its objects, so the base then gets no verdict. Only a successful replay may end an
+ * earlier alert, though. */
 static void judge_failure(struct attempt *t, const struct err *why)
 {
     struct archiver *a = t->feed->archiver;

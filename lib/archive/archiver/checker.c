@@ -160,7 +160,8 @@ static int retry_faults(struct check *k, const struct line *l, struct err *err)
             continue;
         struct log_overlap alone;
         log_overlap_init(&alone, &o, 1);
-        k->archive->yields = true; /* the verdict stands already */
+        /* The object already has a fault record, so a failing read need not be waited for. */
+        k->archive->yields = true;
         code = read_object(k, &alone, o, err);
         k->archive->yields = false;
         log_overlap_release(&alone);

@@ -133,7 +133,9 @@ static void survey_from_feeds(struct archiver *a, struct discovery *d, bool reti
     }
 }
 
-/* A rank orders only clusters that have the same keys. A cluster that appears later may be a restored one. */
+/* Refuses unrelated clusters at the endpoints, until a cluster has been chosen. A rank orders only
+ * clusters that have the same keys. Later there is no such check, because a cluster that appears
+ * then may be a restored one. */
 static int check_first_choice(const struct discovery *d, struct err *err)
 {
     if (d->chosen[0] || d->found.count == 1)

@@ -25,8 +25,8 @@ struct copier {
     uint64_t idle_until_us; /* no empty object is needed before this time */
     uint64_t copied_us;     /* when the last copy ended, with or without an object */
     bool was_idle;          /* the last copy has found no new entries */
-    _Atomic uint64_t
-        listing_until_us; /* a listing that precedes an upload is given up then; otherwise 0 */
+    /* The time at which a listing that precedes an upload is given up; 0 at other times. */
+    _Atomic uint64_t listing_until_us;
     bool is_first_line;
 };
 

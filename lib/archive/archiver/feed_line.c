@@ -164,7 +164,7 @@ int feed_compare_line(struct copier *c, struct err *err)
     int code = inventory_read(&v, &c->archive, &c->feed->cluster, err);
     const struct line *l = code ? nullptr : inventory_line(&v, c->feed->cluster, c->line);
     if (l && l->last > c->archived.index && (code = compare_end(c, l, err)) == LINE_LOST)
-        record_late_entries(c, &v, l, &(struct err){}); /* the next resolution repeats that */
+        record_late_entries(c, &v, l, &(struct err){}); /* the next resolution tries again */
     inventory_release(&v);
     return code;
 }
@@ -194,7 +194,10 @@ int feed_require_line(struct copier *c, struct log_position end, struct err *err
 
 /* ---- continuing a line ---- */
 
-/* 0.4.0 stored no records, and one verdict for damage and for a wrong state. A lifecycle rule deletes the terms long before the border. */
+/* Returns whether the last base of a line has failed its verification. Only BASE_DISPROVED counts,
+ * unless release 0.4.0 wrote the line, because that release stored BASE_FAILED both for damage and
+ * for a wrong state. Its lines have neither records of terms nor a border. Both are tested, because
+ * a lifecycle rule of the bucket deletes the terms long before the border. */
 static bool has_failed(const struct inventory *v, const struct line *l)
 {
     const struct object *last = line_last_base(l);

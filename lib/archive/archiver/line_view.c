@@ -6,8 +6,9 @@ enum {
     /* A base is due early once the log since the last one exceeds both. */
     EARLY_LOG_BYTES = 1 << 30,
     EARLY_LOG_FACTOR = 4,
-    UNVERIFIED_INTERVAL_MS =
-        3600000, /* the retention waits for a verified base, so that comes sooner */
+    /* The interval between bases while none is verified. It is short, because the retention waits
+     * for a verified base. */
+    UNVERIFIED_INTERVAL_MS = 3600000,
     SKEW_MS = 60000,
 };
 

@@ -44,8 +44,9 @@ enum option {
 };
 
 static const struct {
-    char variable[40], key[32], s3_key[32]; /* in the order of their priority; each may be empty */
-    bool is_mode;                           /* it is legacy or regional, not true or false */
+    /* The names of the setting, in the order of their priority. Each may be empty. */
+    char variable[40], key[32], s3_key[32];
+    bool is_mode; /* its values are legacy and regional, not true and false */
 } options[OPTIONS] = {
     [FIPS] = {"AWS_USE_FIPS_ENDPOINT", .key = "use_fips_endpoint"},
     [DUAL_STACK] = {"AWS_USE_DUALSTACK_ENDPOINT", .key = "use_dualstack_endpoint"},
@@ -82,7 +83,8 @@ bool s3_address_region_is_valid(const char *region)
 
 /* ---- settings ---- */
 
-/* botocore takes any other word for false, so that "yes" would silently choose the ordinary host. */
+/* Reads a setting that has two values, and refuses any other word. botocore takes such a word for
+ * false, so that "yes" would silently choose the ordinary host. */
 static int read_option(const struct s3_settings *s, enum option o, bool *out, struct err *err)
 {
     const char *on = options[o].is_mode ? "legacy" : "true";
@@ -132,7 +134,7 @@ static int find_url(const struct s3_settings *s, const char *service, const char
     return 0;
 }
 
-/* Users can replace botocore's own tables of hosts. */
+/* Returns whether the user has replaced botocore's own tables of hosts. */
 static bool has_own_tables(const struct s3_settings *s)
 {
     char path[PATH_MAX];
@@ -178,7 +180,8 @@ static int find_region(struct s3_config *c, const struct s3_settings *s, struct 
 
 /* ---- S3 ---- */
 
-/* No certificate covers a name with a dot. */
+/* Returns whether a bucket's name can be part of a host name. With TLS it may have no dot, because
+ * no certificate covers such a name. */
 static bool fits_into_host(const char *bucket, bool is_tls)
 {
     return consists_of(bucket, "abcdefghijklmnopqrstuvwxyz0123456789-.") &&
@@ -212,7 +215,8 @@ static int use_amazon(const struct s3_config *c, struct choice *h, struct err *e
     return 0;
 }
 
-/* AWS prefers the bucket in the host name. Other services often have no such names. */
+/* The bucket goes into the host name for AWS, which prefers that, and into the path for other
+ * services, which often have no such host names. */
 int s3_address_of_bucket(struct s3_config *c, const struct s3_settings *s, struct err *err)
 {
     char style[S3_WORD_BYTES] = "";

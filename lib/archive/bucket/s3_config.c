@@ -127,7 +127,8 @@ static int refuse_settings(const struct s3_config *c, const struct s3_settings *
     return 0;
 }
 
-/* The order is that of botocore, except that the keys in the credentials file precede web identity and SSO. */
+/* Chooses the source of the credentials. The order is that of botocore, except that the keys in the
+ * credentials file precede web identity and SSO. */
 static int choose_source(struct s3_config *c, struct s3_settings *f, struct err *err)
 {
     const char *const roles[] = {"source_profile", "credential_source", nullptr};

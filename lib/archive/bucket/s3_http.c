@@ -16,8 +16,12 @@
 enum {
     CONNECT_S = 10,
     STALL_MS = 20000,
-    UPLOAD_US_A_BYTE = 100, /* 10 kB/s, because a base and the log share the slowest link */
-    DEAD_PEER_MS = 180000,  /* a slow proxy may keep its window closed for two minutes */
+    /* The slowest upload that is expected, 10 kB/s. It is so low because a base and the log share
+     * the slowest link. */
+    UPLOAD_US_A_BYTE = 100,
+    /* The time after which a peer that acknowledges nothing counts as dead. A slow proxy may keep
+     * its window closed for two minutes. */
+    DEAD_PEER_MS = 180000,
     POLL_MS = 100,
     HEADER_BYTES_MAX = 64 << 10,
     ERROR_BYTES_MAX = 256 << 10, /* S3 echoes a refused request, also in hexadecimal */
@@ -129,13 +133,15 @@ static int report_transfer(struct s3_http *h, CURLcode result, struct err *err)
     return err_set(err, result == CURLE_URL_MALFORMAT ? ERR_USAGE : ERR_AGAIN, "%s", text);
 }
 
-/* Services pass the errors of their key management on under any status, even 404 and 501. */
+/* Returns whether an error comes from the key management (KMS). Services pass such errors on under
+ * any status, even 404 and 501. */
 static bool is_from_kms(const struct s3_xml_error *e)
 {
     return strncasecmp(e->code, "kms", 3) == 0 || strstr(e->message, "KMS");
 }
 
-/* Returns 0 for an unknown error. Those of KMS may have the prefix "KMS." or "kms:". */
+/* Returns our code for the name of an error, or 0 if it is unknown. The names of KMS may have the
+ * prefix "KMS." or "kms:". */
 static int known_code(const char *name)
 {
     if (strncasecmp(name, "kms", 3) == 0 && (name[3] == '.' || name[3] == ':'))
@@ -161,8 +167,9 @@ static int classify(long status, const struct s3_xml_error *e)
     return ERR_UNREACHABLE;
 }
 
-/* MinIO reports a rotten object in the form of throttling. Only the message differs in its older releases.
- * 502, 504 and an error without a code of S3 come from a gateway, which knows nothing of the object. */
+/* MinIO reports a damaged object in the form of throttling. Only the message differs in its older
+ * releases. 502, 504 and an error without a code of S3 come from a gateway, which knows nothing of
+ * the object. */
 bool s3_http_suggests_damage(const struct s3_http *h)
 {
     struct s3_xml_error e;
@@ -202,7 +209,8 @@ char *s3_http_append_parameter(char *end, const char *head, const char *value)
     return end;
 }
 
-/* A large upload may be silent for many minutes, so the kernel ends a connection whose peer has vanished. */
+/* Makes the kernel end a connection whose peer has vanished. has_stalled would notice that too
+ * late, because a large upload may be silent for many minutes. */
 static int on_socket(void *self, curl_socket_t fd, curlsocktype)
 {
     const struct s3_http *h = self;
@@ -251,11 +259,12 @@ int s3_http_wait(const struct s3_http *h, uint64_t ms, struct err *err)
 
 struct progress {
     curl_off_t sent, received;
-    uint64_t silent_from_us; /* may lie in the future */
+    uint64_t silent_from_us; /* when the silence begins, which may lie in the future */
 };
 
-/* libcurl counts a byte as sent when the kernel takes it, and the kernel or a proxy may hold a whole object. Silence
- * therefore begins only when the slowest link would have carried what was sent. */
+/* Returns whether a transfer has been silent for too long. libcurl counts a byte as sent when the
+ * kernel takes it, and the kernel or a proxy may hold a whole object. Silence therefore begins only
+ * when the slowest link would have carried what was sent. */
 static bool has_stalled(const struct s3_http *h, struct progress *p)
 {
     const uint64_t now_us = clock_now_us();

@@ -69,9 +69,10 @@ static bool is_section(const struct s3_profile *p, struct slice title)
 struct reader {
     const struct s3_profile *profile;
     size_t offset;
-    unsigned line_number, sections; /* the latter are those of the profile */
+    unsigned line_number, sections; /* `sections` counts those of the profile */
     bool has_title, inside;
-    const char *flaw; /* of the first line that botocore would reject, or read otherwise */
+    /* What is wrong in the first line that botocore would reject, or read otherwise. */
+    const char *flaw;
     unsigned flaw_line_number;
     struct slice outer_key; /* of the last line that is not nested */
     ptrdiff_t outer_indent;
@@ -223,7 +224,8 @@ void s3_grant_take(struct s3_grant_text *t, const char *name, struct slice value
                      (const char *)value.data);
 }
 
-/* The offset from UTC may lack its colon, as in the output of date +%z. */
+/* Parses the time at which credentials expire. The offset from UTC may lack its colon, as in the
+ * output of date +%z. */
 static bool parse_expiry(struct slice text, uint64_t *point)
 {
     enum { OFFSET_BYTES = 5, TIME_BYTES = 64 };

@@ -27,7 +27,7 @@ struct s3_client {
     struct bucket *bucket;
     struct s3_http http;
     const struct s3_request *request;
-    bool suggests_damage; /* the failure of the latest attempt does */
+    bool suggests_damage; /* s3_http_suggests_damage holds for the latest attempt */
 };
 
 /* ---- replies ---- */
@@ -151,8 +151,9 @@ static int attempt_with_credentials(struct s3_client *c, bool *may_pass, struct 
 
 /* ---- repetition ---- */
 
-/* Half of the pause is random, so that throttled clients do not return together. MinIO asks for a minute's pause
- * after each read of a rotten object, which would only delay the use of another one. */
+/* Waits before the next attempt. Half of the pause is random, so that throttled clients do not
+ * return together. Retry-After is ignored if the failure suggests damage: MinIO asks for a minute's
+ * pause after each read of a damaged object, which would only delay the use of another one. */
 static int back_off(const struct s3_client *c, unsigned failures, struct err *err)
 {
     uint64_t half_us = (UINT64_C(1000) * FIRST_BACKOFF_MS / 2) << (failures - 1);

@@ -19,7 +19,8 @@ struct s3_request {
 
 struct s3_client;
 
-/* The client refreshes the credentials in `config`, and records its repetitions and throttling in `bucket`. Both must outlive it. */
+/* Opens a client, which refreshes the credentials in `config`, and records its repetitions and
+ * throttling in `bucket`. Both must outlive the client. */
 int s3_client_open(struct s3_config *config, const struct bucket_options *options,
                    struct bucket *bucket, struct s3_client **out, struct err *err);
 void s3_client_close(struct s3_client *c); /* accepts NULL */

@@ -55,7 +55,8 @@ static void find_file(const char *variable, const char *default_name, char out[P
         snprintf(out, PATH_MAX, "%s", given);
 }
 
-/* A pipe can be read only once, but a process opens many buckets. The text of either file is therefore kept if it is one. */
+/* Reads the configuration file or the credentials file. If the file is a pipe, its text is kept for
+ * later calls, because a pipe can be read only once and a process opens many buckets. */
 static int read_file(const char *path, bool is_config_file, struct buf *text, struct err *err)
 {
     static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
@@ -88,7 +89,8 @@ int s3_settings_load(struct s3_settings_file *f, const char *profile, bool is_co
 
 /* ---- the profile ---- */
 
-/* AWS's tools disagree about the precedence of the two variables. Writes "" if neither is set. */
+/* Writes the name of the profile that the variables choose, or "" if neither is set. Two different
+ * names are refused, because AWS's tools disagree about the precedence of the two variables. */
 static int choose_profile(char out[NAME_MAX], struct err *err)
 {
     const struct slice usual = s3_settings_variable("AWS_PROFILE");
