@@ -169,7 +169,8 @@ static void offer_forms(struct line *l, bool chosen)
     mem_free(usage);
 }
 
-/* The form that an option has chosen comes first, because an answer has either words or files. */
+/* Offers the completions of an operand. The form that an option has chosen comes first, because an
+ * answer has either words or files. */
 static void offer_operand(struct line *l)
 {
     l->c.dashes = l->ended;

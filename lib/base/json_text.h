@@ -46,7 +46,8 @@ static inline size_t json_text_plain_bytes(const uint8_t *at)
     uint64_t word;
     memcpy(&word, at, sizeof(word));
     word = le64toh(word);
-    /* Such a byte makes one of the terms borrow, which sets its high bit and affects only the later bytes. */
+    /* A quote, backslash or control character makes one of the terms borrow, which sets that byte's
+     * high bit and affects only the later bytes. */
     const uint64_t controls = word - each * 0x20;
     const uint64_t quotes = (word ^ each * '"') - each, backslashes = (word ^ each * '\\') - each;
     const uint64_t marks = (controls | quotes | backslashes) & ~word & each * 0x80;

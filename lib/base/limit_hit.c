@@ -12,7 +12,7 @@
 enum { LOG_INTERVAL_US = 60000000, PRESENT_S = 10, REMEMBERED_S = 3600 };
 
 struct setting {
-    const char *node, *etcd; /* its names in raftkv-node and in raftkv-etcd, or NULL */
+    const char *node, *etcd; /* the setting's names in raftkv-node and in raftkv-etcd, or NULL */
 };
 
 #define OPEN_FILES "the limit on open files (ulimit -Hn, or LimitNOFILE)"

@@ -27,14 +27,15 @@ enum limit_hit {
 
 enum { LIMIT_HIT_TEXT_BYTES = 200 };
 
-/* Call it before threads are started. Until then, refusals are ignored. `few_descriptors` means that the limit on open files
- * has lowered that on connections. */
+/* Enables the reports. Call it before threads are started; until then, refusals are ignored.
+ * `few_descriptors` means that the limit on open files has lowered the limit on connections. */
 void limit_hit_setup(bool replaces_etcd, bool few_descriptors);
 /* Counts a refusal, and logs it unless one of its kind was logged within the last minute. */
 void limit_hit(enum limit_hit hit);
 
 const char *limit_hit_name(enum limit_hit hit);
-/* Returns NULL if the running program has no setting for this limit. Such refusals are ignored. */
+/* Returns the name of the setting behind a limit, or NULL if the running program has none. Refusals
+ * without a setting are ignored. */
 const char *limit_hit_setting(enum limit_hit hit);
 uint64_t limit_hit_count(enum limit_hit hit);
 /* Describes the refusals of a kind. Returns CAUSE_AT_LIMIT while the node lacks capacity, CAUSE_LIMIT_MET for other refusals

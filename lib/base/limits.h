@@ -16,8 +16,8 @@ enum {
     LIMIT_BATCH_WRITES = 1024,                   /* operations in one batch */
     LIMIT_BATCH_BYTES = 2 << 20,                 /* keys and values of a batch */
     LIMIT_ENTRY_BYTES = (16 << 20) + (64 << 10), /* payload of a log entry */
-    LIMIT_HISTORY_SHARE =
-        8, /* the history takes at most this part of the space that writes could use */
+    /* The history takes at most this part of the space that writes could use. */
+    LIMIT_HISTORY_SHARE = 8,
     LIMIT_LOG_LINE_BYTES = 4096,     /* one log line; longer ones are truncated */
     LIMIT_LOG_QUEUE_BYTES = 1 << 20, /* lines queued for the logging thread */
     /* an option's name, from which its environment variable is derived */
@@ -104,8 +104,8 @@ enum {
     /* connections that may be open in addition to those of clients */
     LIMIT_HTTP_SPARE_CONNECTIONS = LIMIT_HTTP_MEMBERS + LIMIT_HTTP_DOOR + LIMIT_HTTP_ACCEPTS,
     LIMIT_HTTP_BACKLOG = 4096,
-    LIMIT_HTTP_CLIENT_IDLE_S =
-        15, /* an older idle connection is not reused, because servers close theirs */
+    /* A connection that has been idle for longer is not reused, because servers close theirs. */
+    LIMIT_HTTP_CLIENT_IDLE_S = 15,
     LIMIT_HTTP_CLIENT_KEPT = 2048,   /* idle connections kept open, to all hosts */
     LIMIT_HTTP_CLIENT_UNUSED = 1024, /* libcurl handles kept for reuse */
     LIMIT_PEER_APPENDS = 8,          /* appends in flight to one peer, each on its own connection */

@@ -141,7 +141,8 @@ static int print_help(const struct opt_set *set)
     return finish(EXIT_DONE);
 }
 
-/* The options that all commands share come last, after the command's own text. */
+/* Prints the help of one command. The options that all commands share come last, after the
+ * command's own text. */
 static int print_command_help(const struct opt_set *set, size_t own_count)
 {
     struct opt_set own = *set;

@@ -40,7 +40,8 @@ struct program_command {
     int (*run)(int operand_count, const char *const *operands);
 };
 
-/* A row of a program's commands that is none. It has no name, and begins a group in --help. */
+/* A row in a program's table of commands that is only a heading. It has no name, and begins a group
+ * in --help. */
 #define PROGRAM_HEADING(text) (&(const struct program_command){.summary = (text)})
 
 struct completion;

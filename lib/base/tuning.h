@@ -23,8 +23,8 @@ struct tuning {
     uint32_t compaction_entries; /* the fewest that are worth a compaction of the log */
 
     /* lib/policy */
-    uint32_t
-        memtable_keys_per_row; /* a memtable grows if the store has this many keys for each of its rows */
+    /* A memtable grows if the store has this many keys for each of its rows. */
+    uint32_t memtable_keys_per_row;
 
     /* lib/store/log */
     uint32_t log_run_bytes; /* a reader decodes a whole run to get one of its entries */
@@ -50,8 +50,8 @@ struct tuning {
     /* lib/server */
     uint32_t read_slice_rows; /* a long read lets writes be applied after this many */
     uint32_t hash_slice_rows;
-    uint32_t
-        range_chunk_bytes; /* a message of RangeStream ends with the key that reaches this size */
+    /* A message of RangeStream ends with the key that reaches this size. */
+    uint32_t range_chunk_bytes;
     /* A page of the past ends after this many slices, because it may pass millions of keys that did not exist then. */
     uint32_t page_slices;
 };

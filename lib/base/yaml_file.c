@@ -33,7 +33,7 @@ struct reader {
     void *anchors; /* a tree of tsearch(3) */
     yaml_file_setting *each;
     yaml_file_member *each_member;
-    size_t bytes_left; /* that the members of a tree may still have, with all aliases expanded */
+    size_t bytes_left; /* the bytes that a tree's members may still have, with aliases expanded */
     void *self;
     struct buf value;
     unsigned steps;
@@ -66,7 +66,7 @@ static const char *anchor_of(const yaml_event_t *e)
 
 struct anchor {
     const char *name;
-    size_t at; /* of the latest node that has it */
+    size_t at; /* the position of the latest node that has this anchor */
 };
 
 static int by_name(const void *a, const void *b)
@@ -250,7 +250,8 @@ static struct slice bytes_of(const struct node *scalar)
     return slice_of(scalar->event.data.scalar.value, scalar->event.data.scalar.length);
 }
 
-/* A tag such as !!binary or !include would make the value differ from its text. */
+/* Returns whether a node has a tag, such as !!binary or !include, that would make its value differ
+ * from its text. */
 static bool has_foreign_tag(const yaml_event_t *e)
 {
     static const char *const plain[] = {YAML_STR_TAG, YAML_INT_TAG, YAML_FLOAT_TAG, YAML_BOOL_TAG,
@@ -302,7 +303,7 @@ static int walk_mapping(struct reader *r, const struct node *mapping, unsigned d
     return code;
 }
 
-/* A last "---" begins a document that is empty, and is harmless. */
+/* Refuses a second document. A last "---" begins a document that is empty, and is harmless. */
 static int check_end(yaml_parser_t *parser, struct err *err)
 {
     for (bool ended = false; !ended;) {

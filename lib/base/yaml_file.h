@@ -1,4 +1,5 @@
-/* Reads YAML through libyaml: a configuration, whose values may be mappings once more, or a tree of any depth. */
+/* Reads YAML through libyaml: either a configuration, whose values may be mappings of one further
+ * level, or a tree of any depth. */
 #ifndef RAFTKV_BASE_YAML_FILE_H
 #define RAFTKV_BASE_YAML_FILE_H
 

@@ -29,7 +29,7 @@ struct duty {
     struct guard_options options;
     pid_t parent, command;
     bool ended;    /* CMD has been reaped */
-    int deadlines; /* -1 once the owner has died */
+    int deadlines; /* the descriptor on which deadlines arrive; -1 once the owner has died */
     int reports, signals;
 };
 
@@ -39,7 +39,8 @@ static void signal_parent(const struct duty *d, int signal_number)
         kill(d->parent, signal_number);
 }
 
-/* A signal that CMD sends to its parent is meant for the owner. */
+/* Passes signals on to the owner, because a signal that CMD sends to its parent is meant for the
+ * owner. */
 static void forward_signals(const struct duty *d)
 {
     struct signalfd_siginfo info;
@@ -108,9 +109,10 @@ static void await_news(struct duty *d, uint64_t until_us)
     _exit(0);
 }
 
-/* Returns only in CMD's process. The guard has its own group, so that no signal to that of the owner
- * reaches it. If CMD stays in that group, the guard also leaves the session. Otherwise CMD's end could orphan
- * the group, and the kernel sends SIGHUP to such a group if any of its processes is stopped. */
+/* Turns this process into the guard and forks CMD. Returns only in CMD's process. The guard has its
+ * own process group, so that no signal to the owner's group reaches it. If CMD stays in the owner's
+ * group, the guard also leaves the session. Otherwise CMD's end could orphan that group, and the
+ * kernel sends SIGHUP to an orphaned group if any of its processes is stopped. */
 static void become_guard(struct duty *d)
 {
     sigset_t all, before;

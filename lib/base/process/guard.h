@@ -26,8 +26,8 @@ enum {
 struct guard_options {
     bool own_group;   /* CMD leads a new process group */
     uint64_t kill_us; /* the first deadline (clock_now_us), or UINT64_MAX */
-    uint64_t
-        grace_us; /* if it is not 0, the death of the owner brings SIGTERM this long before SIGKILL */
+    /* If this is not 0, the death of the owner brings SIGTERM this long before SIGKILL. */
+    uint64_t grace_us;
 };
 
 struct guard {
@@ -42,7 +42,7 @@ void guard_kill_at(const struct guard *g, uint64_t kill_us);
 /* Gets the next status of CMD, as from waitpid with WUNTRACED; SIGCHLD announces each. Returns false if
  * the guard has ended or, without `wait`, if there is none yet. */
 bool guard_status(const struct guard *g, bool wait, int *status);
-/* Has the remaining processes ended as if the owner had died, and waits for that. */
+/* Makes the guard end the remaining processes as if the owner had died, and waits until it has. */
 void guard_finish(struct guard *g);
 /* Ends the guard, and leaves the remaining processes running. */
 void guard_dismiss(struct guard *g);
