@@ -85,7 +85,7 @@ struct explore_options {
     /* true: writes complete later, and a crash may lose them; false: they are durable at once */
     bool slow_disk;
     bool lazy;     /* every follower may lag */
-    bool hubs;     /* progress is checked too (progress.c) */
+    bool hubs;     /* also run the check of progress.c */
     bool symmetry; /* states that differ only in the names of voters count as one */
     /* limits; 0 means none, except for memory_bytes */
     uint64_t depth, states, memory_bytes, time_ms;

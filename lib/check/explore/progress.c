@@ -9,7 +9,8 @@
 #include "lib/base/check.h"
 #include "lib/check/explore/explore_internal.h"
 
-/* A leader steps down, learns the hub's term, asks for pre-votes, and relays its log, which may begin another term. */
+/* The bounds of one trial. Several rounds of timeouts are needed, because a leader steps down,
+ * learns the hub's term, asks for pre-votes, and relays its log, which may begin another term. */
 enum { ROUNDS_MAX = 8, QUEUE_MAX = 256 };
 
 struct trial {
@@ -51,7 +52,8 @@ static void complete_writes(struct trial *t, uint32_t node)
         happen_to(t, node, event_of(EXPLORE_PERSISTED, 0, 0));
 }
 
-/* Returns true if the node then leads, and has committed its whole log. */
+/* Lets a node time out, and delivers all messages that follow. Returns true if the node then leads,
+ * and has committed its whole log. */
 static bool time_out(struct trial *t, uint32_t node)
 {
     happen_to(t, node, event_of(EXPLORE_TIMEOUT, 0, 0));

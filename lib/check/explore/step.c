@@ -409,7 +409,9 @@ static int compact(struct scratch *s)
     return 0;
 }
 
-/* The core begins a relay only if there are four voters or more, and after two timeouts. The rules must be safe whenever one begins. */
+/* Sends the first message of a relay, at any moment. The core itself begins a relay only if there
+ * are four voters or more, and after two timeouts, but the rules must be safe whenever one
+ * begins. */
 static void offer(struct scratch *s, raft_id to)
 {
     const struct entries *log = &s->node.log;

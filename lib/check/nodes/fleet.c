@@ -57,7 +57,7 @@ static void on_output(void *node, int, const char *line)
         violated(PROMISE_CRASH, ALL_KEYS, "%s: %s", n->host->name, line);
     if (strstr(line, " diverged ") && !damage_of(n)->diverges)
         violated(PROMISE_LINEARIZABILITY, ALL_KEYS, "%s: %s", n->host->name, after_time);
-    if (strstr(line, " range reclaimed ")) /* only an operator's --force may cause that */
+    if (strstr(line, " range reclaimed ")) /* only an operator's --force may reclaim a range */
         violated(PROMISE_PROGRESS, ALL_KEYS, "a range was left without an owner: %s: %s",
                  n->host->name, after_time);
     if (strstr(line, " state state="))

@@ -268,8 +268,8 @@ void limits_choose(void)
     wrap_log_page_bytes_default = real_log_page_bytes_default;
     wrap_log_object_bytes_default = real_log_object_bytes_default;
     wrap_base_part_bytes_default = real_base_part_bytes_default;
-    wrap_archive_doubt_ms_default =
-        real_archive_doubt_ms_default / 100; /* a run is too short for more */
+    /* A run is too short for the real time of doubt. */
+    wrap_archive_doubt_ms_default = real_archive_doubt_ms_default / 100;
     set_fields(BY_DEFAULT, nullptr, nullptr);
     os_disk_crowded = enlarge_segments;
     EACH_LIMIT(l) {

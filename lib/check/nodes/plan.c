@@ -116,7 +116,8 @@ static void draw_healing(struct plan *plan)
     plan->spare_ms = ONE_OF(p, 3000, 6000);
 }
 
-/* A run in format 6 may be upgraded by the operator. */
+/* Draws the format in which the clusters begin. A run in format 6 may be upgraded by the
+ * operator. */
 static unsigned draw_format(struct prng *p, const struct plan *plan)
 {
     struct prng chance = random_stream("format", 0);

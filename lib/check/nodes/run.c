@@ -67,7 +67,8 @@ static const char *unconverted(void)
     return *cluster_urls(nullptr) ? nullptr : "no member has converted etcd's data";
 }
 
-/* A founder is killed as soon as it has stored the first entry, which is usually before the first election. */
+/* Kills and restarts each founder as soon as it has stored the first entry, which is usually before
+ * the first election. */
 static void restart_founders(struct prng *p)
 {
     EACH_NODE(n) {

@@ -160,13 +160,14 @@ extern struct world {
     /* The renewals on open streams, and those that have been there in this second. They become calls only when answered. */
     uint64_t renewals, renewals_lately;
     unsigned busy; /* the threads of clients, faults and the operator that have not ended */
-    uint64_t
-        caught_up;   /* the entries that nodes have applied over a second after the first one did */
-    unsigned losses; /* the restores and promotions so far */
+    /* The entries that nodes have applied over a second after the first node did. */
+    uint64_t caught_up;
+    unsigned losses;   /* the restores and promotions so far */
     uint64_t lost_at;  /* the time of the last one */
     bool clock_jumped; /* the wall clock of some node has */
-    bool
-        rolled_back; /* rollback.c, wipes.c or spoilt_states.c has begun, so the model no longer applies */
+    /* Whether rollback.c, wipes.c or spoilt_states.c has begun, so that the model no longer
+     * applies. */
+    bool rolled_back;
     unsigned heal_limit; /* of the nodes that start; 0: one that no run reaches */
     bool ending;         /* the watchers stop */
 } world;
@@ -247,9 +248,12 @@ struct arguments node_command_line(const struct node *n);
 /* ---- limits.c ---- */
 void limits_register(void);
 void limits_draw(struct plan *plan);
-void limits_set(const char *name, uint64_t value); /* at all nodes; before limits_choose */
-void limits_shorten_log(void);                     /* likewise */
-void limits_choose(void); /* puts them into effect, before the first node starts */
+/* Sets a limit for all nodes. Call it before limits_choose. */
+void limits_set(const char *name, uint64_t value);
+/* Sets the limits that keep the log short. Call it before limits_choose. */
+void limits_shorten_log(void);
+/* Puts the limits into effect. Call it before the first node starts. */
+void limits_choose(void);
 void limits_add_options(struct arguments *a, struct prng *p);
 struct member_options;
 void limits_set_member(struct member_options *o); /* of the node that is starting */

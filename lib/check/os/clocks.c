@@ -49,11 +49,12 @@ uint64_t clock_deadline(const struct timespec *at)
 }
 
 static struct processor {
-    uint64_t computed_us;     /* by os_compute */
-    uint64_t period, used_us; /* of the quota */
+    uint64_t computed_us;     /* the total time of os_compute */
+    uint64_t period, used_us; /* the quota's present period, and the time used in it */
 } processors[OS_HOSTS_MAX];
 
-/* As in a control group, all threads of a process that has used its quota wait for the next period. */
+/* Charges processor time to the host's quota. As in a control group, all threads of a process that
+ * has used its quota wait for the next period. */
 static void use_quota(uint64_t us)
 {
     const struct os_host *h = os_host();
@@ -74,8 +75,9 @@ void os_compute(uint64_t us)
     use_quota(us);
 }
 
-/* Other computing takes no virtual time, so work that is sliced by time would never be interrupted. RaftKV's readings of
- * the clock therefore advance it. Libraries use other clocks, and how often they read them changes nothing. */
+/* Returns the virtual time. Computing outside os_compute takes no virtual time, so work that is
+ * sliced by time would never be interrupted. RaftKV's readings of the clock therefore advance it.
+ * Libraries use other clocks, and how often they read them changes nothing. */
 REPLACE(int, clock_gettime, clockid_t clock, struct timespec *out)
 {
     if (!os.current)

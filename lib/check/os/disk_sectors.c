@@ -103,7 +103,8 @@ REPLACE(ssize_t, pread64, int fd, void *out, size_t len, off64_t offset)
     return replace_pread(fd, out, len, offset);
 }
 
-/* The real page cache must not decide a run, so a part of the reads are said to need the disk. */
+/* Simulates a read with RWF_NOWAIT. A random share of the reads fails as if it needed the disk,
+ * because the real page cache must not decide a run. */
 REPLACE(ssize_t, preadv2, int fd, const struct iovec *parts, int count, off_t offset, int flags)
 {
     enum { COLD_ONE_IN = 4 };

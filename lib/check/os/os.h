@@ -48,12 +48,12 @@ struct os_host {
     uint64_t cut_until[OS_HOSTS_MAX]; /* packets to that host wait, as TCP would repeat them */
     uint64_t large_cut_until[OS_HOSTS_MAX]; /* the same for full packets, and what follows them */
     uint32_t delay_us[OS_HOSTS_MAX];        /* packets to that host take so much longer */
-    struct os_link
-        *links[OS_HOSTS_MAX]; /* to that host, or NULL; each may be set once, and be shared */
-    uint64_t stall_until;     /* syncs wait */
-    uint64_t slow_until;      /* syncs take `slow_min_us` longer, and up to `slow_us` more */
+    /* The link to each other host, or NULL. Each may be set once, and be shared. */
+    struct os_link *links[OS_HOSTS_MAX];
+    uint64_t stall_until; /* syncs wait */
+    uint64_t slow_until;  /* syncs take `slow_min_us` longer, and up to `slow_us` more */
     uint32_t slow_min_us, slow_us;
-    uint32_t quota_us;   /* the processor time that it may use in each period; 0: any */
+    uint32_t quota_us;   /* the host's processor time in each period; 0: unlimited */
     uint64_t full_until; /* see os_disk_limit */
     uint64_t disk_bytes;
     bool sync_fails; /* syncs fail */
@@ -131,7 +131,7 @@ void os_compute(uint64_t us); /* sleeps, and counts that as processor time of th
 
 /* Resets each of the process's connections with a chance of one in `odds`. */
 void os_reset_connections(const struct os_process *p, unsigned odds);
-void os_socket_move(int fd, struct os_host *h); /* it will connect from that host */
+void os_socket_move(int fd, struct os_host *h); /* makes the socket connect from that host */
 
 /* ---- links.c ---- */
 

@@ -22,7 +22,8 @@
 
 enum {
     FORM_MS = 30000,
-    CLIENTS = 128, /* for which the fault `connections` leaves the nodes room at other times */
+    /* The clients for which the nodes have room, except during the fault `connections`. */
+    CLIENTS = 128,
     LINE_BYTES = 4096,
     LOG_TAIL_BYTES = 2048,
 };
@@ -115,7 +116,8 @@ static bool inject(struct keeper *k, const struct schedule_entry *entry)
     return true;
 }
 
-/* Each pause keeps its length if a fault ends late, so that the clients can make progress. */
+/* Injects the faults of a random schedule, and returns false if the cluster is to end. Each pause
+ * keeps its length if a fault ends late, so that the clients can make progress. */
 static bool follow_schedule(struct keeper *k, uint64_t seed)
 {
     const struct temporary_options *o = k->options;
@@ -194,7 +196,8 @@ static int announce(struct keeper *k, int ready, struct err *err)
                : err_errno(err, ERR_IO, errno, "cannot report the endpoints");
 }
 
-/* The logs are about to be deleted, and only they tell why a node has exited. */
+/* Shows the end of a node's log. The logs are about to be deleted, and only they tell why a node
+ * has exited. */
 static void show_log(const struct keeper *k, const struct fleet_member *m)
 {
     char path[FLEET_PATH_BYTES], line[LINE_BYTES];
@@ -218,7 +221,8 @@ static void report_failure(const struct keeper *k)
     say(k->options, "the cluster has failed: %s", c->why);
 }
 
-/* After a failure, the remaining nodes serve until the caller has finished with them. */
+/* Runs the cluster until the keeper is told to stop, and returns false if it has failed. After a
+ * failure, the remaining nodes serve until the caller has finished with them. */
 static bool keep(const struct temporary *t, int ready)
 {
     struct keeper k = {.options = t->options};

@@ -41,7 +41,8 @@ struct temporary {
 
 /* Returns why the fault does not suit a temporary cluster, or NULL if it does. */
 const char *temporary_refuses(const struct fault *fault);
-/* The caller must have no threads. After a success, it must call temporary_stop. */
+/* Starts the keeper. The caller must have no threads. After a success, it must call
+ * temporary_stop. */
 int temporary_start(struct temporary *t, const struct temporary_options *options, struct err *err);
 /* Waits until all nodes serve, which is when the faults begin. Returns false if they never will. */
 bool temporary_endpoints(const struct temporary *t, struct temporary_endpoints *out);

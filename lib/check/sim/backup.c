@@ -54,7 +54,7 @@ static struct apply_result apply(struct sim_node *n, struct state *state,
 /* Changes one property of a transaction's step, if it has one that can be changed freely. */
 static bool alter_step(struct sim_step *step)
 {
-    if (step->kind == TXN_KEEP_PLACES) /* its number is no part of the entry */
+    if (step->kind == TXN_KEEP_PLACES) /* the step's `number` is no part of the entry */
         return false;
     if (step->lease > 0)
         step->lease++;

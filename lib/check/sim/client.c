@@ -161,8 +161,8 @@ static void write_here(struct sim_node *n, struct sim_op *op, const struct sim_r
     buf_release(&made.writes);
 }
 
-/* As in server/txn/write_queue.c, a write waits while the log takes none, and is refused if too little of its time is left.
- * Returns false if it may go on. */
+/* Postpones or refuses a write while the log takes none, and returns false if the write may go on.
+ * As in server/txn/write_queue.c, it is refused if too little of its time is left. */
 static bool hold_write(struct sim_node *n, struct sim_op *op, bool forwarded)
 {
     struct sim *s = n->sim;

@@ -183,8 +183,8 @@ static bool victim_leads(struct sim *s)
     return replica && raft_leader_ready(replica_raft(replica));
 }
 
-/* A voter is cut off while the others write, and then is the only one that reaches a majority. If it has led, its log may end in
- * entries that the others have replaced. */
+/* Cuts a voter off while the others write, and then makes it the hub: the only voter that reaches a
+ * majority. If it has led, its log may end in entries that the others have replaced. */
 static void stale_hub(struct sim *s)
 {
     raft_id hub = sim_leader(s);

@@ -273,7 +273,8 @@ static bool draw_later_trait(struct sim_plan *p, struct prng *g, const struct si
     return on;
 }
 
-/* A quarter of the runs have only plain writes and reads, so the traits that follow are added to those that they lack. */
+/* Draws the traits beyond plain writes and reads. A quarter of the runs have only those, so for
+ * them all traits from SIM_WITH_SHIFT on are added to setup->without. */
 static void draw_features(struct sim_plan *p, struct prng *g, struct sim_setup *setup)
 {
     p->upgrade_us = SIM_START_US + prng_chance(g, 2, 3) * prng_below(g, p->chaos_us / 2);

@@ -52,7 +52,7 @@ struct sim_plan {
     bool uplinks;           /* all links from a node share that bandwidth */
     uint64_t line_bytes_ms; /* link bandwidth in bytes per millisecond; 0: unlimited */
     uint64_t upgrade_us;    /* when clients begin to ask for the upgrade */
-    uint64_t format, shift; /* at the beginning */
+    uint64_t format, shift; /* the data format and the shift with which the run begins */
     /* Clients advance the version until this time, or until there have been so many elections. */
     uint64_t advance_us, advance_elections;
     bool keeps_values; /* puts may keep a value, for which members reserve disk space */

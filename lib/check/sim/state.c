@@ -13,9 +13,8 @@
 enum {
     SIM_FAILING_AFTER = 5,
     SIM_FLUSH_AGAIN_US = 200000,
-    SIM_ENTRY_ROWS =
-        8 *
-        SIM_KEYS_MAX, /* the most that an entry writes, with the system table but without indexes */
+    /* The most rows that an entry writes, with the system table but without indexes. */
+    SIM_ENTRY_ROWS = 8 * SIM_KEYS_MAX,
 };
 
 /* ---- queues ---- */

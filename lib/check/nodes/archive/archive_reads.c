@@ -211,7 +211,8 @@ static const char *at_option(uint64_t at)
 
 static int run_get(struct reader *r, const struct line_model *l, uint64_t at)
 {
-    unlink(text("%s/state.db", r->directory)); /* it may be the state of another line */
+    /* An earlier call may have left the state of another line in this file. */
+    unlink(text("%s/state.db", r->directory));
     return run(r, text("get --line %s %s %s/state.db", l->name, at_option(at), r->directory));
 }
 

@@ -351,7 +351,8 @@ static bool key_has_lease(struct commit *x, void *key)
     return row && row->lease;
 }
 
-/* Before format 7, an addition names the lease that it keeps, and so needs the right to it. */
+/* Adds the right to the key's lease to those that an addition may need. Before format 7, an
+ * addition names the lease that it keeps, and so needs the right to that lease. */
 static void demand_kept_lease(struct inquiry *q, int key)
 {
     if (world.plan.format < STATE_FORMAT_7 && !q->applied &&

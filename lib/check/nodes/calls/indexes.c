@@ -415,7 +415,8 @@ static json_t *model_lookup(struct sketch *d)
     bool replaced = d->call->previous && !bounds_id && index &&
                     strcmp(string_of(d->reply, "error"), "not_found") == 0 &&
                     d->commit->applied_at >= first->sent_at;
-    /* In a sharded store, each part has a version that only the cursor knows, and any move invalidates that. */
+    /* In a sharded store, the model accepts any refusal as compacted: each part has a version that
+     * only the cursor knows, and any move invalidates the cursor. */
     if (d->call->past && strcmp(string_of(d->reply, "error"), "compacted") == 0)
         return truth_sharded() ? json_deep_copy(d->reply) : model_past(d, first->version, ALL_KEYS);
     if (!index || replaced || (!is_ready(index) && (!d->call->stale || has(d->reply, "error")))) {

@@ -53,7 +53,8 @@ static bool finds_lease(struct sketch *d, const json_t *o)
     return row && row->lease;
 }
 
-/* Before format 7, a write with a session cannot keep a lease, whichever branch would run. */
+/* Returns whether the refusal upgrade_pending is justified. Before format 7, a write with a session
+ * cannot keep a lease, whichever branch would run. */
 static bool lacks_format(struct sketch *d)
 {
     if (world.plan.format >= STATE_FORMAT_7 || !has(d->request, "client") ||
@@ -449,7 +450,7 @@ static bool draw_delete_range(struct client *c, struct call *call)
 {
     call->keys = draw_range(&c->prng, call->request);
     if (has(call->request, "prefix") && !string_of(call->request, "prefix")[0]) {
-        json_object_del(call->request, "prefix"); /* a delete may not have an empty one */
+        json_object_del(call->request, "prefix"); /* a delete may not have an empty prefix */
         set_string(call->request, "start", "\x01");
     }
     call->writes = true;

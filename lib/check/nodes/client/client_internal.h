@@ -132,8 +132,8 @@ struct kind {
     unsigned weight;
     unsigned protocols; /* bits of enum api_protocol */
     const char *method; /* gRPC's path */
-    const char
-        *route; /* HTTP's method and path, in which {NAME} is a field; or the gateway's path */
+    /* HTTP's method and path, in which {NAME} is a field; or the gateway's path. */
+    const char *route;
     /* Fills in the request, and `keys`, `writes`, `stale`, `previous` and `wait_ms`. May return false. */
     bool (*draw)(struct client *c, struct call *call);
     /* Returns the reply that the request must get. */
@@ -255,7 +255,8 @@ void misuse_session(struct client *c, const struct call *write); /* now and then
 /* ---- writes.c ---- */
 /* Returns the refusal by a fence or a condition, or NULL. `held` says which branch runs. */
 json_t *model_conditions(struct sketch *d, bool *held);
-bool addition_keeps_lease(const json_t *o); /* false for any other request or operation */
+/* Returns whether `o` is an addition that keeps the lease of its key. */
+bool addition_keeps_lease(const json_t *o);
 json_t *model_single(struct sketch *d);
 json_t *model_written(const struct sketch *d,
                       json_t *reply); /* takes the reply, and applies results_gone */

@@ -330,7 +330,8 @@ static uint64_t version_before_move(int key)
     return earlier ? earlier->version : 0;
 }
 
-/* The owner has never had that value, so it must refuse the read. A transaction has a check of its own for that. */
+/* Reads each moved key at a version from before its move, in a transaction. The owner has never had
+ * that value, so it must refuse the read. Transactions have a check of their own for this case. */
 void scripted_client_reads_across_moves(void)
 {
     struct prng p = random_stream("reads across moves", 0);

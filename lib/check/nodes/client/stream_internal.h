@@ -31,7 +31,7 @@ struct stream {
     uint64_t used_at;
     const char *holder; /* of the certificate; NULL: a member, if the nodes ask for one; "": none */
     struct os_host *from; /* the client's host; NULL: that of the supervisor */
-    bool plain;           /* it does not use TLS, although the nodes do */
+    bool plain;           /* the client does not use TLS, although the nodes do */
     struct ssl_st *ssl;
     struct buf input, output;
     /* HTTP/1.1 */

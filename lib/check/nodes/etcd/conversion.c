@@ -19,8 +19,8 @@ enum { PAUSE_MS = 600, RETURN_MS = 50, LOSS_S = 20, HISTORY_READS = 12, DRIFT_PE
 #define LONE_CHOOSER                                                                               \
     "conversion: a leader whose log lacks writes loses the others before it chooses"
 
-static const struct node
-    *chooser; /* a leader that has yet to choose a log, and must not take its own */
+/* A leader that has yet to choose a log, and must not take its own. */
+static const struct node *chooser;
 static const struct node *copier; /* the leader that has taken the last step of the copy */
 static uint64_t copied_at;        /* the time of that step */
 static struct digest chosen;      /* the last term and index of the log that is being copied */

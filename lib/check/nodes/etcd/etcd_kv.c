@@ -524,8 +524,9 @@ static unsigned keys_passed(const struct sketch *d)
     return count;
 }
 
-/* The narrow limit on ranges applies to writes while a disk is short of space. Even a serializable
- * read asks the leader before it calls a revision a future one. */
+/* Returns the reply that the model expects for an operation. The narrow limit on ranges applies to
+ * writes while a disk is short of space. Even a serializable read asks the leader before it calls a
+ * revision a future one. */
 static json_t *model_of(struct sketch *d, operation *run)
 {
     struct run r = {d, .now = d->commit->version -

@@ -20,8 +20,8 @@ enum { OWN_TTL_S = 5, GRANTS_MAX = 8 };
 WRAP_VARIABLE(uint32_t, etcd_queue_ttl_ms);
 
 static const char lock_name[] = "z/lock", election_name[] = "z/election";
-static json_t
-    *held; /* the keys whose clients believe that they hold them; NULL before the first contender */
+/* The keys whose clients believe that they hold them; NULL before the first contender. */
+static json_t *held;
 
 void etcd_locks_register(void)
 {

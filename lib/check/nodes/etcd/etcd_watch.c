@@ -27,8 +27,8 @@ struct watches {
     struct watch watches[WATCHES_MAX];
     size_t count, created;
     uint64_t next_id;
-    uint64_t
-        floors[PROGRESS_MAX]; /* the version that had been applied before each progress request */
+    /* The version that had been applied before each progress request. */
+    uint64_t floors[PROGRESS_MAX];
     size_t asked, answered;
 };
 

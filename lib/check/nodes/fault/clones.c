@@ -17,9 +17,10 @@
 enum { MACHINES_MAX = 5, ROUNDS = 16, STATUS_OK = 200, STATUS_NOT_FOUND = 404 };
 static constexpr uint64_t poll_us = 250 * OS_MS;
 static constexpr uint64_t call_us = 3 * OS_S;
-static constexpr uint64_t notice_us = 6 * OS_S; /* until the members have stored a copy's claim */
-static constexpr uint64_t progress_us =
-    25 * OS_S; /* until they have stored each other's progress */
+/* The time within which the members have stored a copy's claim. */
+static constexpr uint64_t notice_us = 6 * OS_S;
+/* The time within which the members have stored each other's progress. */
+static constexpr uint64_t progress_us = 25 * OS_S;
 
 struct machine_pair {
     struct node *member, *clone; /* the clone may be NULL */
@@ -29,8 +30,8 @@ struct machine_pair {
 static struct {
     struct machine_pair pairs[MACHINES_MAX];
     bool keeps_address; /* the clones advertise the addresses of their originals */
-    bool may_serve;     /* they may have formed a cluster of their own, out of the members' reach */
-    unsigned written;   /* the keys up to this number have been acknowledged */
+    bool may_serve;   /* the clones may have formed their own cluster, out of the members' reach */
+    unsigned written; /* the keys up to this number have been acknowledged */
     struct stream stream;
 } scene;
 
@@ -38,7 +39,8 @@ static struct {
 
 /* ---- requests ---- */
 
-/* raftkv-etcd may keep a request waiting for as long as it does not serve. */
+/* Sends a request, and returns its status, or 0 if no response arrives in time. raftkv-etcd may
+ * keep a request waiting for as long as it does not serve. */
 static int request(const struct node *n, const char *method, const char *path)
 {
     const uint64_t until = os_now() + call_us;
@@ -87,7 +89,8 @@ static void require_writes(const struct node *n)
     insist(n, "GET", "/kv/stray", STATUS_NOT_FOUND, "has a write that was sent to a clone");
 }
 
-/* Waits until the clone says that it is one, and returns the code with which it would take over. */
+/* Waits until a clone reports that it is a clone, and returns the code with which it would take
+ * over. */
 static const char *await_refusal(const struct node *n)
 {
     const char *option = world.plan.etcd ? "RAFTKV_TAKE_OVER=" : "--take-over ";
@@ -226,7 +229,8 @@ static void start_beside(struct prng *)
         await_refusal(x->clone);
 }
 
-/* The new copy lacks nothing and its original is gone, so only the members' files tell it from a move. */
+/* Makes a clone a second time, and starts it while its original is down. The new copy lacks
+ * nothing, so only the members' files tell it from a move. */
 static void start_twice(struct prng *p)
 {
     const struct machine_pair *x = any_pair(p, true);
@@ -270,7 +274,7 @@ static void start_isolated(struct prng *p)
 static const struct beginning {
     const char *name;
     void (*play)(struct prng *p);
-    bool needs_address; /* the clones have their own */
+    bool needs_address; /* the clones must advertise addresses of their own */
 } beginnings[] = {
     {"clones: they start beside their originals", start_beside, false},
     {"clones: one is made again while its original is down", start_twice, true},
@@ -332,7 +336,8 @@ static void remove_clones(struct prng *p)
 
 /* ---- how the run ends ---- */
 
-/* A former address refuses connections, or swallows them as that of a deleted pod does. */
+/* Moves one member to a new machine, or all members if `only` is NULL. A former address refuses
+ * connections, or drops their packets as the address of a deleted pod does. */
 static void move(struct prng *p, const struct machine_pair *only)
 {
     const bool lingers = one_in(p, 2);
@@ -382,7 +387,8 @@ static void take_over(struct prng *p)
     bring_up(clone);
 }
 
-/* The largest minority misses a write, and then runs with a copy that lacks it too, so that nobody can object. */
+/* Checks that an older copy of a member cannot elect a leader. The largest minority misses a write,
+ * and then runs with a copy that lacks the write too, so that no running member can object. */
 static void copy_in_outage(struct prng *p)
 {
     const unsigned last = world.plan.members / 2;
@@ -426,7 +432,8 @@ void clones_register()
         coverage_add_to(LAYOUT_CLONES, endings[i].name);
 }
 
-/* A probe that times out makes a living member look dead, so the system is quick. */
+/* Draws the plan of the layout. The simulated system gets only short delays, because a probe that
+ * times out makes a living member look dead. */
 void clones_plan(struct prng *p, struct plan *plan)
 {
     *plan = (struct plan){.layout = LAYOUT_CLONES,

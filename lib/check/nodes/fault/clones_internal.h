@@ -6,6 +6,6 @@
 
 void clones_register();
 void clones_plan(struct prng *p, struct plan *plan);
-void clones_run(); /* in place of run_seed */
+void clones_run(); /* runs one seed of this layout, in place of run_seed */
 
 #endif

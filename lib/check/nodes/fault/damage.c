@@ -201,8 +201,9 @@ static bool loses_page(const struct file *now, const struct file *before, size_t
            !differs(now, before, at + len, page + PAGE_BYTES - at - len);
 }
 
-/* A sector has either size. A page of kv.db that is wholly an earlier version of itself has a valid checksum, and only
- * the sum list reveals it; see raftkv-limits(7). */
+/* Simulates a lost write, by putting back the earlier contents of one sector. A sector has
+ * SECTOR_BYTES or PAGE_BYTES. A page of kv.db that is wholly an earlier version of itself has a
+ * valid checksum, and only the sum list reveals it; see raftkv-limits(7). */
 static const char *lose_write(struct prng *p, const struct file *now, const struct file *before)
 {
     struct file list = read_file(text("%s" SUM_LIST_SUFFIX, now->path));

@@ -137,8 +137,11 @@ bool repairs_explain_exit(const struct node *n, int status, const char *last_lin
 
 /* ---- directories.c ---- */
 void directories_register(void);
-void directories_compare(const struct cluster *c); /* only verifies those of its members together */
-bool directories_pass(const struct node *n);       /* that of one stopped node */
-void directories_verify(void);                     /* after all nodes have stopped */
+/* Verifies the directories of a cluster's members together, and does nothing else. */
+void directories_compare(const struct cluster *c);
+/* Returns whether the directory of one stopped node passes the verification. */
+bool directories_pass(const struct node *n);
+/* Verifies all directories, after all nodes have stopped. */
+void directories_verify(void);
 
 #endif

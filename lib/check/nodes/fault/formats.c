@@ -15,9 +15,8 @@
 #include "lib/kv/txn/txn.h"
 #include "lib/store/state/kv_store.h"
 
-enum {
-    OLD_KEYS = 6
-}; /* those that are read; one more is written, and is deleted after the switch */
+/* The number of keys that are read. One more is written, and is deleted after the switch. */
+enum { OLD_KEYS = 6 };
 enum { MEMBERS_MAX = 5, COMMITTED_MAX = 60, TAIL_MAX = 5 };
 enum { ENTRIES_MAX = COMMITTED_MAX + 2 * TAIL_MAX };
 enum { FIRST_TERM = 2, LAST_TERM = 3 }; /* of the old leaders */
@@ -35,7 +34,7 @@ static struct {
     struct membership first;
     struct old_member members[MEMBERS_MAX];
     raft_index committed;          /* a majority has the entries up to this one */
-    const char *answers[OLD_KEYS]; /* the first that any member has given; "" for an absent key */
+    const char *answers[OLD_KEYS]; /* each key's first answer from any member; "" if absent */
     struct stream stream;
 } scene;
 
@@ -55,7 +54,8 @@ static void append(struct old_member *m, struct entry *e, raft_term term)
     m->log[m->last] = e;
 }
 
-/* Each value is unique. Format 2 keeps the large ones in a table from which the switch must move them. */
+/* Appends a random put or delete to a member's log. Each value is unique. Some are large, because
+ * format 2 keeps those in a table from which the switch must move them. */
 static void append_write(struct prng *p, struct old_member *m, raft_term term)
 {
     struct command c = {.op = one_in(p, 5) ? COMMAND_DELETE : COMMAND_PUT,
@@ -71,7 +71,8 @@ static void append_write(struct prng *p, struct old_member *m, raft_term term)
     append(m, entry_of(&c), term);
 }
 
-/* The lease ends soon, so the next leader has a tick to propose before it has switched. */
+/* Appends the upgrade to the old format, and the grant of a lease. The lease ends soon, so the next
+ * leader has a tick to propose before it has switched. */
 static void append_switch(struct old_member *m)
 {
     const struct command upgrade = {
@@ -106,7 +107,8 @@ static struct entry *first_entry(struct prng *p)
     return e;
 }
 
-/* Each log is a part of the first leader's, and one may continue with the entries of a second leader. */
+/* Draws the members' logs. Each is a prefix of the first leader's log, and one may continue with
+ * the entries of a second leader. */
 static void draw_logs(struct prng *p)
 {
     const unsigned count = world.plan.members, offset = (unsigned)prng_below(p, count);
@@ -189,7 +191,7 @@ static void write_directories()
     }
 }
 
-/* ---- the two gates ---- */
+/* ---- no new entry and no read may precede the switch ---- */
 
 void formats_follow(const struct state *s, const struct entry *e)
 {
@@ -204,8 +206,9 @@ void formats_follow(const struct state *s, const struct entry *e)
     aims_pass(AIM_KEYS);
 }
 
-/* Returns whether the member has answered. All old entries precede the switch, and nobody writes their keys again, so even
- * a stale read has only one right answer. */
+/* Reads an old key at a member, and returns whether the member has answered. All old entries
+ * precede the switch, and nobody writes their keys again, so even a stale read has only one right
+ * answer. */
 static bool read_key(const struct node *n, unsigned key)
 {
     struct stream *s = &scene.stream;
@@ -232,7 +235,8 @@ static bool read_key(const struct node *n, unsigned key)
 
 /* ---- the outcome ---- */
 
-/* Whether the answers follow from a part of this log that has all committed entries. */
+/* Returns whether the answers follow from a prefix of this member's log that has all committed
+ * entries. */
 static bool explains_answers(const struct old_member *m)
 {
     struct slice values[OLD_KEYS + 1] = {};
@@ -262,7 +266,8 @@ static void insist(const struct node *n, const char *request, const char *parts,
             violated(PROMISE_PROGRESS, ALL_KEYS, "%s %s: %s", n->host->name, complaint, why);
 }
 
-/* A member that lags may lack the space for the old entries, so any other may answer. */
+/* Requires that some member accepts a delete. Any member may answer, because one that lags may lack
+ * the space for the old entries. */
 static void require_delete(struct prng *p, const struct cluster *c)
 {
     const struct exchange e = {text("DELETE /kv/old%d", OLD_KEYS), 200, .waits = true};
@@ -302,7 +307,8 @@ void formats_register()
     coverage_add_to(LAYOUT_FORMATS, FULL_DISKS);
 }
 
-/* The nodes would found a cluster in the latest format, which must not apply to this one. */
+/* Draws the plan of the layout. Its format is the latest, in which the nodes would found a cluster,
+ * and which must not apply to the old directories. */
 void formats_plan(struct prng *p, struct plan *plan)
 {
     *plan = (struct plan){.layout = LAYOUT_FORMATS,
@@ -329,7 +335,7 @@ void formats_run()
     draw_logs(p);
     offline_process(write_directories, false);
     EACH_NODE(n) {
-        if (full) /* that is less than the reserve, so no write may add data */
+        if (full) /* the free space is less than the reserve, so no write may add data */
             os_disk_limit(n->host, os_disk_used(n->host) + (between(p, 4, 45) << 20), OS_NEVER);
         n->start[0] = cluster_option(c);
         node_start(n);

@@ -7,8 +7,9 @@
 
 void formats_register();
 void formats_plan(struct prng *p, struct plan *plan);
-void formats_run(); /* in place of run_seed */
-/* The calling node is about to apply the entry to this state. */
+void formats_run(); /* runs one seed of this layout, in place of run_seed */
+/* Checks that no new leader has written a command before the switch. The calling node is about to
+ * apply the entry to this state. */
 void formats_follow(const struct state *s, const struct entry *e);
 
 #endif

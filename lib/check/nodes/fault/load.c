@@ -1,9 +1,10 @@
 /*
- * Demands throughput. Each seed plays one scene, in which a noisy and a quiet client use a cluster with certain disks, links
- * and processors. What they must get follows from those, and not from the code that serves them.
+ * Plans and runs the layout `load`, which demands throughput. Each seed plays one scene, in which a
+ * noisy and a quiet client use a cluster with certain disks, links and processors. The service that
+ * the clients must get follows from that hardware, and not from the code that serves them.
  *
- * The unit of time is the round, in which a write commits if nothing holds it back. It waits for the sync that has begun, and
- * then takes a round trip and a sync of its own.
+ * The unit of time is the round, in which a write commits if nothing holds it back. Such a write
+ * waits for the sync that has begun, and then takes a round trip and a sync of its own.
  */
 #include <sys/param.h>
 
@@ -12,16 +13,17 @@
 #include "lib/check/nodes/operator/operator_internal.h"
 
 enum {
-    SERVED_PERCENT = 50, /* of what the bottleneck allows */
-    WARM_UP_ROUNDS = 8,  /* a window may grow for so long */
+    SERVED_PERCENT = 50, /* the required share of what the bottleneck allows */
+    WARM_UP_ROUNDS = 8,  /* the time that a window may need to grow */
     MEASURED_ROUNDS = 20,
     MEASURED_S = 4,
-    /* A call of the quiet client, and the end of a lease, may take so many rounds and this time more. */
+    /* A call of the quiet client, and the end of a lease, may take LATE_ROUNDS rounds plus
+     * LATE_US. */
     LATE_ROUNDS = 6,
     LATE_US = 1000000,
-    RANGE_DELETE_BYTES = 3 << 20, /* the most that one adds to the write buffer */
+    RANGE_DELETE_BYTES = 3 << 20, /* the most that one range delete adds to the write buffer */
     QUEUE_US = 50000,
-    DECISION_S = 20, /* a leader that hands over has done so by then */
+    DECISION_S = 20, /* the time within which a leader hands over, if it does */
     SPELL_S = 45,    /* the same if all other members have been slow before */
     PAUSES = 3,
     TRANSFERS = 3,
@@ -30,21 +32,22 @@ enum {
     POLL_US = 50000,
 };
 
-/* The size of a scene, which is drawn from a range. Each size that a scene leaves out is 0, and limits nothing. */
+/* The sizes of a scene, each of which is drawn from a range. A size that a scene leaves out is 0,
+ * and limits nothing. */
 enum size {
     CONNECTIONS, /* of the noisy client */
     BYTES,       /* of the values in each of its requests */
     THINK_MS,    /* between its requests */
     SYNC_MS,     /* on all members */
-    TRIP_MS,     /* between any two of them */
-    LINK_KB,     /* a second, from each to each */
-    FLUSH_KB,    /* a second, into kv.db */
+    TRIP_MS,     /* a round trip between any two members */
+    LINK_KB,     /* per second, from each member to each other */
+    FLUSH_KB,    /* per second, into kv.db */
     BUFFER_KB,   /* the write buffer */
-    REQUEST_MS,  /* of processor time */
-    QUOTA_MS,    /* of processor time in each period */
+    REQUEST_MS,  /* processor time for each request */
+    QUOTA_MS,    /* processor time in each period */
     PAUSE_MS,    /* of all disks */
     SPELL_MS,    /* by which a slow disk of the leader prolongs its syncs */
-    TICKS,       /* so many are needed to end the leases that are due together */
+    TICKS,       /* the ticks that are needed to end the leases that are due together */
     SIZES
 };
 
@@ -56,7 +59,7 @@ static struct {
     uint64_t sizes[SIZES];
     struct prng chance;
     struct noise noise;
-    struct node *leader; /* it must keep its office */
+    struct node *leader; /* the member that must remain the leader */
     uint64_t leads_since;
     uint64_t excused_us; /* the time in which the scene has let nothing commit */
 } run;
@@ -139,7 +142,8 @@ static uint64_t interval_us(void)
     return MAX(MAX(MAX(by_clients, by_buffer), MAX(by_link, by_flush)), by_processor);
 }
 
-/* A processor serves requests in the order of their arrival, and a call may meet all others in each of its rounds. */
+/* Returns the longest time that a call of the quiet client may take. A processor serves requests in
+ * the order of their arrival, so a call may wait for all others in each of its rounds. */
 static uint64_t late_us(void)
 {
     return LATE_US + us_of(PAUSE_MS) +
@@ -171,7 +175,8 @@ static void keep_leader_for(uint64_t us)
 
 /* ---- the scenes ---- */
 
-/* Memtables are flushed whole, so a scene with a slow flush must last for several of them. */
+/* Plays a scene in which nothing changes. Memtables are flushed whole, so a scene with a slow flush
+ * must last for several of them. */
 static void play_steady(void)
 {
     keep_leader_for(MAX(MAX(MEASURED_S * OS_S, MEASURED_ROUNDS * round_us(false)),
@@ -206,7 +211,8 @@ static void play_transfers(void)
     }
 }
 
-/* The disk of each leader in turn is slow until it has left, so at last all others have been slow before. */
+/* Slows the disk of each leader until that leader has handed over. The last one thus finds that all
+ * other members have been slow before. */
 static void play_spells(void)
 {
     for (unsigned i = 0; i < world.plan.members; i++) {
@@ -238,7 +244,7 @@ static void await_expiry(const char *prefix, uint64_t due)
          (os_now() - due) / OS_MS, late_us() / OS_MS);
 }
 
-/* The keys of a cache are due together, and a lock just after them. */
+/* Plays the scene in which the keys of a cache expire together, and a lock just after them. */
 static void play_expiry(void)
 {
     const unsigned keys = (unsigned)run.sizes[TICKS] * TICK_ROWS;
@@ -296,7 +302,8 @@ static const struct scene {
 
 /* ---- the run ---- */
 
-/* The scene follows from the number of the seed, so that each short series has all of them. */
+/* Returns the scene of this run. It follows from the number of the seed, so that each short series
+ * of seeds has all scenes. */
 static const struct scene *scene(void)
 {
     return &scenes[(world.setup->seed - 1) % COUNT(scenes)];
@@ -308,7 +315,8 @@ void load_register(void)
         coverage_add_to(LAYOUT_LOAD, text("load: %s", scenes[i].name));
 }
 
-/* The system itself is quick, so that only the scene makes anything slow. */
+/* Draws the plan of the layout. The simulated system itself is quick, so that only the scene makes
+ * anything slow. */
 void load_plan(struct prng *p, struct plan *plan)
 {
     const char *shown = "";

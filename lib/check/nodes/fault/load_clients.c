@@ -5,7 +5,8 @@
 #include "lib/base/json_writer.h"
 #include "lib/check/nodes/fault/load_internal.h"
 
-/* It is longer than any wait that a scene justifies, so that no refusal has an excuse. */
+/* The timeout of each request. It is longer than any wait that a scene justifies, so that every
+ * refusal is a violation. */
 #define TIMEOUT "timeout=30s"
 
 enum {
@@ -26,7 +27,8 @@ static struct {
     bool stop;
 } clients;
 
-/* Returns the time that the request has taken. Unlike a write, a read need not wait for the next leader, so it is repeated. */
+/* Sends a request that must succeed, and returns the time that it has taken. Unlike a write, a read
+ * need not wait for the next leader, so a read that gets 503 is repeated. */
 static uint64_t require_success(struct stream *s, const char *who, const struct node *n,
                                 const char *method, const char *path, struct slice body)
 {
@@ -52,7 +54,7 @@ static void client_ends(struct stream *s)
 
 /* ---- bodies ---- */
 
-/* Compression gains at most a quarter on these. */
+/* Appends random letters, on which compression gains at most a quarter. */
 static void add_letters(struct buf *body, struct prng *p, uint64_t bytes)
 {
     static const char letters[] =

@@ -7,8 +7,9 @@
 /* ---- load.c ---- */
 void load_register(void);
 void load_plan(struct prng *p, struct plan *plan);
-void load_run(void); /* in place of run_seed */
-/* These take the time that the calling node needs for a request, and for a flush. That is none in other layouts. */
+void load_run(void); /* runs one seed of this layout, in place of run_seed */
+/* These let the time pass that the calling node needs for a request, and for a flush. In other
+ * layouts they take no time. */
 void load_compute(void);
 void load_flush(uint64_t bytes);
 
@@ -24,7 +25,8 @@ struct noise {
     uint64_t pause_us;    /* between a response and the next request */
 };
 
-/* No request of either client may fail, and none of the quiet one may take longer than `quiet_us`. */
+/* Starts both clients. No request of either client may fail, and none of the quiet one may take
+ * longer than `quiet_us`. */
 void load_clients_begin(const struct noise *noise, const struct node *quiet_node,
                         uint64_t quiet_us);
 void load_clients_end(void);

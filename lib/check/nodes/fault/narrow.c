@@ -42,8 +42,8 @@ enum {
 static struct {
     const struct scene *scene;
     uint64_t rate, queue_us;
-    bool
-        shared; /* each host has one uplink; otherwise each pair of hosts or of clusters has a link */
+    /* Whether each host has one uplink. Otherwise each pair of hosts or of clusters has a link. */
+    bool shared;
     struct prng chance;
     struct os_link *links[LINKS_MAX];
     unsigned link_count;

@@ -11,9 +11,10 @@ enum {
     CALL_S = 65,
     RETRY_US = 200000,
     QUIET_PAUSE_US = 400000,
-    RIVAL_FACTOR = 2, /* of the size of its values */
-    RIVAL_SHARE =
-        32, /* it has one write open, and must complete one for so many of the noisy client */
+    RIVAL_FACTOR = 2, /* the rival's values are this many times as large as the noisy client's */
+    /* The rival has one write open, and must complete one for this many writes of the noisy
+     * client. */
+    RIVAL_SHARE = 32,
     LOCK_TTL_S = 10,
     LOCK_LEASE = 7,
     STATUS_OK = 200,
@@ -119,8 +120,9 @@ void narrow_write_at_once(const struct node *n, unsigned count, uint64_t bytes)
     run_writers(&(struct writers){n, bytes, .running = count});
 }
 
-/* The rival is in the same class of the queue, and has the larger values. It therefore gets a turn only if the noisy client
- * is charged for its own. */
+/* Runs the noisy client beside a rival, and checks that the rival gets its share. The rival is in
+ * the same class of the write queue, and has the larger values. It is therefore served only if the
+ * noisy client is charged for its own writes. */
 uint64_t narrow_write_noisily(const struct node *n, unsigned writers, uint64_t bytes,
                               uint64_t until)
 {

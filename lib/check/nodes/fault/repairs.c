@@ -50,7 +50,7 @@ static struct {
     uint64_t repair_began;
     bool cramped;      /* its next measurement finds no space for a snapshot */
     unsigned refusals; /* such measurements so far */
-    bool awaits_state; /* it has deleted a `cramped` state, and has no other yet */
+    bool awaits_state; /* the node has deleted a `cramped` state, and has no other yet */
     bool said_unreplaced;
     bool left_diverged; /* a state has been replaced whose quarantine it had recorded */
 } facts[NODES_MAX];

@@ -10,7 +10,7 @@
 enum {
     SAMPLE_S = 3,
     STAY_S = 15, /* longer than a leader takes to decide on a hand-over */
-    REST_S = 24, /* for so long, a slow leader passes over the members that rest */
+    REST_S = 24, /* for so long, a slow leader passes over the members that were slow before */
     PAUSES = 3,
     LATENCY_FACTOR = 2,
     LATENCY_SPARE_US = 10000,
@@ -256,14 +256,15 @@ void signals_play_all_slow(struct prng *p)
     require_office(leader, began);
 }
 
-/* The disks resume at slightly different times. */
+/* The client that holds a lease while all disks pause. */
 static struct {
     const struct node *node;
-    const char *path; /* of its renewals; NULL once it should stop */
+    const char *path; /* of the lease's renewals; NULL tells the client to stop */
     bool runs;
 } holder;
 
-/* The holder of a lease repeats each renewal that fails, so it must never lose the lease. */
+/* Renews a lease until it is told to stop. It repeats each renewal that fails, so it must never
+ * lose the lease. */
 static void hold_lease(void *)
 {
     constexpr uint64_t interval_us = 300 * OS_MS;
@@ -294,6 +295,7 @@ static void begin_to_hold_lease(const struct node *n)
     os_thread(hold_lease, nullptr);
 }
 
+/* Pauses all disks together, several times. The disks resume at slightly different times. */
 void signals_play_shared_pauses(struct prng *p)
 {
     const uint64_t began = os_now();
@@ -313,7 +315,8 @@ void signals_play_shared_pauses(struct prng *p)
         os_await(&holder, OS_NEVER);
 }
 
-/* The leader's disk is slow until it has left, which must be within that many seconds. Returns how long it has stayed. */
+/* Slows the leader's disk until the leader has handed over, which it must do within `seconds`.
+ * Returns how long it has led meanwhile. */
 static uint64_t slow_spell(struct prng *p, unsigned seconds)
 {
     struct node *slow = signals_leader();
@@ -328,7 +331,8 @@ static uint64_t slow_spell(struct prng *p, unsigned seconds)
     return slow->led_until - began;
 }
 
-/* The third leader finds only members that rest. It must neither pass the office on at once nor keep it. */
+/* Slows the disk of each leader in turn. The third leader finds only members that were slow a short
+ * time ago. It must neither hand over at once nor lead for ever. */
 void signals_play_slow_in_office(struct prng *p)
 {
     bool has_led[NODES_MAX] = {};

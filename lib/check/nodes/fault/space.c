@@ -48,8 +48,8 @@ static struct {
     enum cause cause;
     uint64_t room; /* what an empty store has beyond the reserve */
     uint64_t left; /* what a large file leaves free */
-    bool
-        takes_ballast; /* that file first takes everything, and then also what the members have released */
+    /* Whether that file first takes all space, and then also what the members have released. */
+    bool takes_ballast;
     bool is_short[NODES_MAX];
     uint64_t empty_bytes[NODES_MAX];
 } shortage;

@@ -14,9 +14,8 @@
 #include "lib/store/sqlite/page_sum.h"
 
 enum { MEMBERS = 3, ROUNDS = 8, ROUND_US = 200000, VALUE_BYTES = 4 * PAGE_BYTES };
-enum {
-    ACQUAINTANCE_US = 3000000
-}; /* a member that repairs itself asks the others within this time */
+/* A member that repairs itself asks the others within this time. */
+enum { ACQUAINTANCE_US = 3000000 };
 
 static const struct exchange ready = {"GET /readyz", 200, .waits = true};
 static const struct exchange repairing = {"GET /readyz?verbose", 503, "repair", .waits = true};
@@ -89,7 +88,8 @@ static void lose_most_states(struct node *first)
         stop(n);
     for (struct node *n = first + 1; n < first + MEMBERS; n++)
         damage_of(n)->cramped = spoil_pages(n, is_header);
-    /* The two can take turns only if they know of each other before the source appears. */
+    /* The two damaged members can repair themselves one after the other only if they know of each
+     * other before the intact member starts. */
     for (struct node *n = first + 1; n < first + MEMBERS; n++)
         node_release(n);
     for (struct node *n = first + 1; n < first + MEMBERS; n++)

@@ -23,8 +23,9 @@ struct exchange {
      * stands for the request that an earlier exchange has left open. */
     const char *request;
     int status; /* 0: the request is left open, and must have no complete response yet */
-    const char
-        *parts; /* of the body, in their order and separated by |; one after ! must be absent */
+    /* The texts that the body must have, in their order and separated by |. One after ! must be
+     * absent. */
+    const char *parts;
     const char *header;  /* NAME: VALUE */
     const char *keeps;   /* the name of a field of the response */
     const char *counter; /* a sample of the metrics that the request must raise by one */

@@ -62,8 +62,8 @@ struct commit {
     bool unversioned;          /* it has changed no key, and so has the version before it */
     uint64_t floor, compacted; /* as in struct state_header, and state_readable */
     uint64_t applied_at;
-    uint64_t
-        known_at; /* the earliest time at which this or a later entry was applied or acknowledged */
+    /* The earliest time at which this or a later entry was applied or acknowledged. */
+    uint64_t known_at;
     uint64_t outcome; /* a hash of the result, on which all members must agree */
     int op;           /* enum command_op; 0 if the entry is no command */
     uint64_t waiter;  /* for a lock; 0: none */

@@ -180,8 +180,9 @@ static void on_output(void *, int, const char *line)
     tell("check", "%s", line);
 }
 
-/* The disk records the writes only of a process that has an owner. A restore takes its versions from the clock, which
- * must have passed those of all other hosts. */
+/* Runs a function in a simulated process, and waits for its end. The process gets an owner if it is
+ * to lose power, because the disk records only the writes of such a process. Its clock is ahead of
+ * those of all other hosts, because a restore takes its versions from the clock. */
 void offline_process(void (*run)(void), bool loses_power)
 {
     static struct os_program program = {.main = offline_main};

@@ -21,7 +21,8 @@
 extern struct err offline_err;
 void offline_register(void);
 void offline_run(const struct node *n); /* it has stopped; NULL if no directory can be examined */
-void offline_process(void (*run)(void), bool loses_power); /* returns when it has ended */
+/* Calls `run` in a simulated process, and returns when that process has ended. */
+void offline_process(void (*run)(void), bool loses_power);
 [[noreturn]] void offline_fail(enum promise promise, const char *what);
 /* From now on, a check that fails ends the process in order. Only a crash is still a violation. */
 void offline_allow_failure(void);

@@ -329,7 +329,8 @@ int fault_prepare_fleet(struct fleet *c, unsigned needs, uint64_t seed, uint32_t
     c->faults = needs & FAULT_OF_NODE;
     c->heals = needs & FAULT_OF_HEALING;
     c->names = needs & FAULT_OF_NAMES;
-    /* a limit that the fault can fill, but that is enough for the clients */
+    /* The limit on connections is one that the fault can fill, but that is enough for the
+     * clients. */
     if (needs & FAULT_OF_CLIENTS)
         c->connections = 256 + 2 * clients;
     int code = proxy_new(seed, &c->proxy, err);

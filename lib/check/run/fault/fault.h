@@ -40,10 +40,10 @@ enum fault_needs {
     FAULT_OF_SITES = 32,  /* several sites */
     FAULT_OF_MIRROR = 64,
     FAULT_OF_SHARDS = 128,
-    FAULT_OF_HEALING =
-        256,               /* nodes that run with --heal all, and no other fault at the same time */
-    FAULT_OF_TIME = 512,   /* a gray fault, which lasts until the cluster can have reacted */
-    FAULT_OF_SYNCS = 1024, /* nodes that were started under the fleet's sync_delay */
+    /* Nodes that run with --heal all, and no other fault at the same time. */
+    FAULT_OF_HEALING = 256,
+    FAULT_OF_TIME = 512,    /* a gray fault, which lasts until the cluster can have reacted */
+    FAULT_OF_SYNCS = 1024,  /* nodes that were started under the fleet's sync_delay */
     FAULT_OF_RAFTKV = 2048, /* RaftKV's administrative API or its way of stopping */
 };
 
@@ -116,7 +116,7 @@ unsigned fault_sets_needs(const struct fault_set *sets, unsigned count);
 uint64_t fault_sets_gray(const struct fault_set *sets, unsigned count);
 
 /* Gives a fleet that has not been started what faults with these needs require of it, including the
- * proxy. `clients` is the number of those that must still be able to connect. */
+ * proxy. `clients` is the number of clients that must still be able to connect. */
 int fault_prepare_fleet(struct fleet *c, unsigned needs, uint64_t seed, uint32_t clients,
                         struct err *err);
 
@@ -128,7 +128,8 @@ struct fault_group {
 };
 void fault_group_begin(struct fault_group *g, const struct fault_set *set, struct fleet *c,
                        unsigned site, struct observer *o, uint64_t seed);
-/* If the run is interrupted, it only releases the faults, and leaves the nodes as they are. */
+/* Ends the faults of a group. If the run is interrupted, this only releases them, and leaves the
+ * nodes as they are. */
 void fault_group_end(struct fault_group *g);
 void fault_group_describe(const struct fault_group *g, char *out, size_t bytes);
 

@@ -23,12 +23,13 @@ static inline int sim_field_compare(struct sim_field a, struct sim_field b)
     return a.whole != b.whole ? (a.whole > b.whole) - (a.whole < b.whole) : a.part - b.part;
 }
 
-/* A crowd is an array of ascending numbers, about as many as get entries. */
+/* The most elements of a crowd. A crowd is an array of ascending numbers, whose length is near the
+ * number of fields that get index entries. */
 enum { SIM_CROWD_MAX = INDEX_ELEMENTS_MAX + 2 };
 
 struct sim_fields {
-    uint32_t count;                        /* of those that have entries */
-    uint32_t truncated;                    /* the number of further ones */
+    uint32_t count;                        /* the number of fields that have entries */
+    uint32_t truncated;                    /* the number of further fields */
     struct sim_field items[SIM_CROWD_MAX]; /* in ascending order */
 };
 

@@ -97,7 +97,8 @@ size_t sim_locks_places(const struct sim *s, uint64_t record, const struct sim_t
     return count;
 }
 
-/* The holder acts as a node that keeps the places of recent waiters, some of which have left. */
+/* Makes the record a request with the step TXN_KEEP_PLACES. The holder thus acts as a node that
+ * keeps the places of recent waiters, some of which have left. */
 static void keep_places(struct sim *s, struct sim_record *r)
 {
     struct sim_step step = sim_step_of(TXN_THEN, TXN_KEEP_PLACES, SIM_NO_KEY);

@@ -192,8 +192,9 @@ uint64_t sim_model_turn_us(struct sim *s, uint32_t key, uint64_t waiter)
 
 /* ---- ticks ---- */
 
-/* Finds what ends next in one of the two orders: by deadline, then leases before waiters, then by id. At most one of the
- * two is set. Returns the deadline, or UINT64_MAX. */
+/* Finds the lease or waiter that ends next in one of the two orders: by deadline, then leases
+ * before waiters, then by id. At most one of `*lease` and `*waiter` is set. Returns the deadline,
+ * or UINT64_MAX. */
 static uint64_t next_due(struct sim_leases *all, bool urgent, struct sim_lease **lease,
                          struct sim_waiter **waiter)
 {
@@ -223,8 +224,8 @@ static void run_out(struct sim *s, struct sim_lease *l)
                      s->model.entry.index, l->id, l->safe_us - at_us, l->ttl_ms);
 }
 
-/* Returns whether the first ordinary lease goes before the urgent ones: it has several keys and is over a second late, and
- * they are not. */
+/* Returns whether the first ordinary lease goes before the urgent ones. It does if it has several
+ * keys and is over a second late, and no urgent deadline is that late. */
 static bool is_starved(struct sim *s)
 {
     constexpr uint64_t patience_ms = 1000;
@@ -236,8 +237,9 @@ static bool is_starved(struct sim *s)
            __builtin_popcount(l->keys) > 1;
 }
 
-/* A tick divides the keys of a lease only if that lease is its first work, or has too many rows of
- * indexes by itself. In format 7, the rest of one that has ended takes what is left of any tick. */
+/* Ends the leases and waiters that are due. A tick divides the keys of a lease only if that lease
+ * is its first work, or has too many rows of indexes by itself. In format 7, the remaining keys of
+ * a lease that has ended take what is left of any tick. */
 void sim_model_tick(struct sim *s)
 {
     const uint32_t most = s->plan.bounds.tick_rows_max;

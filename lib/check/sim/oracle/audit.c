@@ -105,8 +105,8 @@ static uint64_t stood_us(const struct sim_node *n)
     return n->ledger.stood_us + sim_clock(n) - sim_min(n->ledger.stands_us, sim_clock(n));
 }
 
-/* Cluster time may stand still while renewals are refused, or have had to wait for two election timeouts or half of the
- * shortest TTL. */
+/* Records from when the leader's cluster time may stand still. It may do so while renewals are
+ * refused, or have had to wait for two election timeouts or half of the shortest TTL. */
 void audit_standstill(struct sim_node *n)
 {
     const struct raft *r = replica_raft(n->replica);
@@ -132,7 +132,8 @@ void audit_standstill(struct sim_node *n)
         l->stands_us = sim_min(l->stands_us, sim_max(since_us + patience_us, now_us));
 }
 
-/* Cluster time must otherwise continue from that of the applied entries, at the rate of the leader's clock. */
+/* Checks the cluster time of a leader's command. Apart from standstills, that time must continue
+ * from the time of the applied entries, at the rate of the leader's clock. */
 void audit_time(struct sim_node *n, const struct command *c)
 {
     const struct ledger *l = &n->ledger;
@@ -325,7 +326,8 @@ static uint64_t stall_us(const struct sim_node *n, bool disk_counts)
     return due_us;
 }
 
-/* The core is told of a stall for an overdue write or apply, for a tail that cannot commit, or for both at once. */
+/* Checks that a stall is justified. The core is told of a stall for an overdue write or apply, for
+ * a tail that cannot commit, or for both at once. */
 static void check_stall(struct sim_node *n, uint64_t now_us)
 {
     const bool led = raft_state(n->before) == RAFT_LEADER;

@@ -53,8 +53,9 @@ struct ledger_peer {
     bool refuses;
     uint64_t pause_end_us;
     bool was_held; /* before its last reply, its condition or a refusal could hold entries back */
-    uint64_t
-        replied_us; /* the end of a snapshot is no reply, because it does not report the space */
+    /* The time of the peer's last reply. The end of a snapshot is no reply, because it does not
+     * report the space. */
+    uint64_t replied_us;
     uint64_t starves_us; /* since when it has replied, but lacked disk space and accepted nothing */
 
     struct peer_digest digest;
@@ -70,11 +71,12 @@ struct ledger {
     /* When it became leader, its cluster time then, and the highest cluster time of any node
      * then. */
     uint64_t led_us, led_ms, led_max_ms;
-    /* For how long in that term its cluster time may have stood still, and from when it may do so next. */
+    /* For how long the leader's cluster time may have stood still in that term, and from when it
+     * may do so next. */
     uint64_t stood_us, stands_us;
     raft_index commit;
-    uint64_t
-        commit_waits_us; /* since when entries have waited for `commit` to grow, or UINT64_MAX */
+    /* Since when entries have waited for `commit` to grow, or UINT64_MAX. */
+    uint64_t commit_waits_us;
 
     raft_index applied, checkpointed;
     raft_index large_applying; /* the last entry with a delete limit that was handed over */
@@ -91,10 +93,11 @@ struct ledger {
     uint64_t zone_clock_us;
     raft_index zone_index;
     uint32_t zone_tries;
-    /* Its last index is noted once in each election timeout. These are the latest two notes. */
+    /* The node's last index is noted once in each election timeout. These are the time of the
+     * latest note, and the latest two indexes. */
     uint64_t noted_us;
     raft_index noted_index, former_index;
-    uint64_t uncommitted_us; /* when it last led with entries that were not committed */
+    uint64_t uncommitted_us; /* when the node last led with entries that were not committed */
 
     uint64_t space, delete_space, handed_over_us;
     struct ledger_reservation reservation;

@@ -66,9 +66,10 @@ uint64_t audit_pending_max(const struct sim_node *n)
     return (n->ledger.overdrawn ? 2 : 1) * n->options.pending_bytes_max;
 }
 
-/* The memory bound applies whether or not clients are still waiting. It allows for two extra
- * entries: admission counts only a write's key and value, so the last write may exceed the
- * limit, and so may an entry that expires sessions. There may also be a tick, and a step of an index. */
+/* Checks an entry that a leader writes, and the size of its unapplied log. The memory bound applies
+ * whether or not clients are still waiting. It allows for two extra entries: admission counts only
+ * a write's key and value, so the last write may exceed the limit, and so may an entry that expires
+ * sessions. There may also be a tick, and a step of an index. */
 void audit_own_written(struct sim_node *n, const struct entry *e)
 {
     struct ledger *l = &n->ledger;

@@ -4,8 +4,9 @@
 enum {
     AUDIT_LOW_TIMEOUTS = 20, /* election timeouts between two transfers for lack of disk space */
     AUDIT_FULL_US = 2000000, /* a window that has not been empty for so long may be drained */
-    AUDIT_PROMPT_US =
-        50000, /* a heartbeat that is at most so much later than the quickest confirms the distance */
+    /* A heartbeat is not late if its round trip exceeds the quickest by at most this time. It then
+     * confirms the peer's distance. */
+    AUDIT_PROMPT_US = 50000,
 };
 
 /* ---- outgoing messages ---- */

@@ -103,7 +103,7 @@ struct sim_record {
     struct sim_document *document; /* its value, or NULL */
     raft_index floor;              /* the model's floor when the request began */
     uint64_t asked_us;
-    raft_index applied; /* the first entry that contains it; 0: none yet */
+    raft_index applied; /* the first entry that contains the request; 0: none yet */
     bool told_failed;   /* the client was told that it was not applied */
 };
 

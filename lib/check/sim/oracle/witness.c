@@ -122,7 +122,8 @@ static bool check_append(const struct witness_step *x)
     return true;
 }
 
-/* A relay may change the log only of a member that has no leader and is behind, and must if it fits. */
+/* Checks how a core handles a relay. A relay may change the log only of a member that has no leader
+ * and is behind, and must change it if the entries fit. */
 static void check_relay(const struct witness_step *x)
 {
     const struct raft_message *m = x->m;

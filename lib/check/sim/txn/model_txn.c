@@ -16,7 +16,7 @@ struct run { /* one evaluation of a transaction */
     uint64_t bytes;         /* that it has read */
     uint32_t costly;        /* the rows that have added to those */
     uint32_t read, cleared; /* the keys in spans that have an end */
-    uint32_t passed;        /* takes the place of `read` after the trial */
+    uint32_t passed;        /* the keys in such spans that it passes after the trial */
     bool is_trial, has_condition;
 };
 

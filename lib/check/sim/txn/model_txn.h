@@ -40,8 +40,9 @@ struct sim_moment {
     uint32_t index_rows;           /* the entries and lists of indexes that it has changed */
     struct identity who;
     uint64_t owner; /* of the leases that it grants */
-    bool
-        has_room; /* its delete limit lifts the bounds on deleting; no run has enough keys to reach one */
+    /* Whether the delete limit lifts the bounds on deleting. No run has enough keys to reach such a
+     * limit. */
+    bool has_room;
 };
 
 /* ---- transactions ---- */
@@ -128,8 +129,8 @@ void sim_model_attach(struct sim_lease *l, uint32_t key);
 void sim_model_detach(struct sim *s, uint64_t id, uint32_t key);
 bool sim_model_is_first(struct sim *s, uint32_t key, uint64_t waiter);
 bool sim_model_wait(struct sim *s, uint32_t key, uint64_t waiter); /* false: too many waiters */
-uint64_t sim_model_keep_places(struct sim *s,
-                               const struct sim_step *step); /* the result's number */
+/* Runs the step TXN_KEEP_PLACES, and returns the number of its result. */
+uint64_t sim_model_keep_places(struct sim *s, const struct sim_step *step);
 void sim_model_leave(struct sim *s, uint32_t key, uint64_t waiter);
 bool sim_model_has_urgency(const struct sim *s); /* the format has an order of urgent deadlines */
 void sim_model_tick(struct sim *s);

@@ -491,7 +491,8 @@ static bool may_repeat(const struct sim_step *step)
                                        (step->kind == TXN_CLEAR && step->end == SIM_NO_KEY));
 }
 
-/* Makes some transactions long, by repeating a step that costs little. Returns false if it leaves this one. */
+/* Makes some transactions long, by repeating a step that costs little. Returns false if it leaves
+ * this transaction unchanged. */
 static bool set_long(struct sim *s, struct sim_record *r, const struct draft *d)
 {
     const struct sim_plan *p = &s->plan;
