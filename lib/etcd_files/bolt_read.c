@@ -44,8 +44,8 @@ struct bolt_reader {
         bool found;
         struct node root; /* it has bytes only if it is inline */
     } buckets[BUCKETS];
-    struct dir_quoted
-        unknown; /* the name of a bucket that is not among those; empty if there is none */
+    /* The name of a bucket that is not among the known ones; empty if there is none. */
+    struct dir_quoted unknown;
     struct node path[DEPTH_MAX], held[DEPTH_MAX];
 
     /* These belong to the present walk. */

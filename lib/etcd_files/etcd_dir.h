@@ -76,8 +76,8 @@ struct etcd_image_facts {
     /* `compacted` was raised above etcd's own, because RaftKV's history cannot hold that revision. */
     bool history_cut;
     bool auth_enabled;
-    bool
-        closed_status; /* the member list, the status and the alarms have certainly needed a login */
+    /* The member list, the status and the alarms have certainly needed a login. */
+    bool closed_status;
 };
 
 struct etcd_image;

@@ -133,8 +133,8 @@ static int load(struct etcd_image *i, struct err *err)
 struct survey {
     struct etcd_image *image;
     struct buf key;
-    struct scratch_row
-        last; /* the previous version of that key; its revision is 0 if there is none */
+    /* The previous version of that key. Its revision is 0 if there is none. */
+    struct scratch_row last;
     struct image_size size;
     uint64_t rows, total;
     int code;

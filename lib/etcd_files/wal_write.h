@@ -23,8 +23,8 @@ struct wal_write_dir {
     struct disk_marker snapshot;
     const struct wal_write_entry *entries;
     size_t entry_count;
-    struct disk_hard_state
-        hard_state;         /* a term or commit index below the snapshot's is raised to that */
+    /* A term or commit index below the snapshot's is raised to the snapshot's. */
+    struct disk_hard_state hard_state;
     size_t segment_entries; /* if not 0, each segment has this many */
 };
 
