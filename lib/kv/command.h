@@ -63,8 +63,8 @@ enum { COMMAND_CLIENT_BYTES = 64, COMMAND_EXPIRE_MAX = 64 };
 /* Who has sent a request; see auth.h. */
 struct identity {
     uint64_t user; /* 0: anonymous */
-    uint64_t
-        credential; /* the token or the version of the password that proves it; 0: a certificate */
+    /* The token, or the version of the password, that proves the identity; 0 for a certificate. */
+    uint64_t credential;
 };
 
 /* One put or delete in a batch. */

@@ -292,7 +292,8 @@ static int by_key(const void *one, const void *other)
     return compare_rows(*a, *b);
 }
 
-/* The keys of a range are in order already, and checking that takes one comparison for each. */
+/* Sorts rows by key, unless they are in order. The keys of a range are in order already, and
+ * checking that takes one comparison for each. */
 static void sort_rows(struct draft_row **rows, size_t count)
 {
     size_t ordered = 1;
@@ -389,8 +390,9 @@ static void write_bulk(struct draft *d)
 
 /* ---- committing ---- */
 
-/* A lookup in the row hash misses the cache for its bucket, and again for each row of the chain. This hashes the next rows of the
- * draft, and lets their misses overlap. */
+/* Hashes the next rows of the draft, and prefetches their chains in the row hash. A lookup misses
+ * the cache for its bucket, and again for each row of the chain, and prefetching lets those misses
+ * overlap. */
 static void prepare_lookups(struct draft *d, enum table table, size_t first)
 {
     const struct hash_index *row_hash = &d->state->row_hash[table];

@@ -17,7 +17,8 @@ enum {
     STATE_FORMAT_5 = 5,
     STATE_FORMAT_6 = 6,
     STATE_FORMAT_7 = 7,
-    /* Earlier formats are read and replayed, and the cluster then switches to this one by itself. */
+    /* The oldest format that a node serves. Earlier formats are read and replayed, and the cluster
+     * then switches to this one by itself. */
     STATE_FORMAT_SERVED = STATE_FORMAT_6,
     STATE_FORMAT_LATEST = STATE_FORMAT_7,
 };

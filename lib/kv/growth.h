@@ -18,9 +18,9 @@ uint64_t growth_of_key(size_t key_len, size_t value_len, bool deleted);
 uint64_t growth_of_system_row(size_t key_len, size_t value_len);
 
 struct growth {
-    uint64_t
-        overflow_bytes; /* for the keys that the commands name, and for their rows in indexes */
-    uint64_t sweeps;    /* range deletes and revocations, which delete keys that they do not name */
+    /* The overflow pages for the keys that the commands name, and for their rows in indexes. */
+    uint64_t overflow_bytes;
+    uint64_t sweeps; /* range deletes and revocations, which delete keys that they do not name */
 };
 /* `indexes` is their number in the state. Each is assumed to cover all keys. */
 struct growth growth_of_command(const struct command *c, uint64_t indexes);

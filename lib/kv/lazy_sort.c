@@ -59,8 +59,9 @@ static void choose_pivot(struct lazy_sort *s, struct memrow **rows, uint32_t cou
     swap(&rows[0], &rows[pivot]);
 }
 
-/* Returns the number of rows that precede the pivot, which is rows[0] at first. The time goes to cache misses, so the loop fetches rows and keys
- * ahead, and does not branch on a comparison. */
+/* Partitions the rows around the pivot, which is rows[0] at first, and returns the number of rows
+ * that precede it. The time goes to cache misses, so the loop fetches rows and keys ahead, and does
+ * not branch on a comparison. */
 static uint32_t partition(struct lazy_sort *s, struct memrow **rows, uint32_t count)
 {
     const struct slice pivot = rows[0]->row.key;

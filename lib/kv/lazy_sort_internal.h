@@ -13,17 +13,17 @@
 struct memrow;
 
 struct lazy_part {
-    struct lazy_part *sides; /* once it is divided: the parts before and after the pivot */
-    uint32_t pivot;          /* the rank of the row that divides it */
-    bool sorted;             /* it is too small to be divided, and is in order */
+    struct lazy_part *sides; /* the parts before and after the pivot; NULL until it is divided */
+    uint32_t pivot;          /* the rank of the row that divides the part */
+    bool sorted;             /* the part is too small to be divided, and is in order */
 };
 
-/* A struct of zeros has no rows. */
+/* An array of rows, and how far it has been sorted. A struct of zeros has no rows. */
 struct lazy_sort {
     struct memrow **rows; /* from mem_alloc; their keys are distinct */
     uint32_t count;
     struct lazy_part whole;
-    uint64_t comparisons; /* those that sorting has taken so far, for tests */
+    uint64_t comparisons; /* the comparisons that sorting has taken so far, for tests */
 };
 
 void lazy_sort_release(struct lazy_sort *s); /* frees `rows`, but not the rows themselves */

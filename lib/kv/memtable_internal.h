@@ -128,12 +128,13 @@ void memtable_write(struct memtable *m, struct hash_index row_hashes[TABLES],
 void memtable_note_session(struct memtable *m, const struct session *session, bool gone, bool fresh,
                            uint32_t *record);
 
-/* A scan reads each memtable as two sorted runs. If both have a key, the row in the first one is newer. */
+/* The two sorted runs as which a scan reads each memtable. If both have a key, the row in the first
+ * one is newer. */
 enum memrun { MEMRUN_TREE, MEMRUN_EARLY, MEMRUNS };
 
 struct memcursor {
     struct memrow *row;      /* NULL at the end */
-    struct lazy_sort *early; /* NULL in the tree */
+    struct lazy_sort *early; /* the run MEMRUN_EARLY, or NULL for a cursor in the tree */
     uint32_t rank;
 };
 /* Finds the first row with a key >= `from` or, if `reverse`, the last row with a key < `from`.

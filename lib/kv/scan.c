@@ -27,7 +27,7 @@ struct source {
 
 /* The latest keys of a scan, if they have all been absent from its version on. */
 struct absence {
-    uint32_t keys; /* without those that were skipped */
+    uint32_t keys; /* their number, without the keys that were skipped */
     struct buf first, last;
 };
 
@@ -298,7 +298,8 @@ static const struct row *latest_row(const struct merge *m)
     return nullptr;
 }
 
-/* Finds out whether that key has changed after the version that the scan sees. */
+/* Finds out whether the key at the top of the heap has changed after the version that the scan
+ * sees. */
 static int has_changed(const struct merge *m, bool *changed, struct err *err)
 {
     const struct history_base *history = m->state->base->history;
@@ -320,7 +321,7 @@ static void absence_end(struct merge *m)
     if (a->keys >= tuning_default.vacancy_keys) {
         struct buf *low = m->range.reverse ? &a->last : &a->first;
         struct buf *high = m->range.reverse ? &a->first : &a->last;
-        int code = buf_append(high, "", 1); /* with this byte it is the next possible key */
+        int code = buf_append(high, "", 1); /* this byte makes `high` the next possible key */
         ASSERT(code == 0);
         /* The system table has no past, so all its vacancies can have one version. */
         vacancies_add(&m->state->vacancies[m->table], contents(low), contents(high),
@@ -329,8 +330,10 @@ static void absence_end(struct merge *m)
     a->keys = 0;
 }
 
-/* A seek costs as much as several steps, so the first few absent keys are simply passed. A limit of effort predicts what
- * the past in the base costs the other members, which lack the vacancies of earlier reads. */
+/* Returns whether the scan may seek past a vacancy. A seek costs as much as several steps, so the
+ * first few absent keys are simply passed. A scan of the past in the base may not skip under a
+ * limit of effort, because that limit predicts the cost for the other members, which lack the
+ * vacancies of earlier reads. */
 static bool may_skip(const struct merge *m)
 {
     return m->absence.keys >= tuning_default.vacancy_keys / 4 &&

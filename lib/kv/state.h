@@ -326,8 +326,8 @@ struct state_options {
     uint64_t session_ttl_ms; /* in cluster time; default 24 h */
     uint32_t txn_rows_max;   /* the keys that the ranges of an entry delete, and that they read */
     uint64_t txn_bytes_max;  /* the values that a transaction reads; one is always allowed */
-    uint32_t
-        tick_rows_max; /* the leases, waiters and keys that one tick ends, or one step indexes */
+    /* The leases, waiters and keys that one tick ends, or that one step indexes. */
+    uint32_t tick_rows_max;
     uint32_t leases_max, waiters_max;
     uint64_t waiter_ms; /* a waiter that is not heard from for this long loses its place */
     /* A group of events is closed after this time or at this size. */

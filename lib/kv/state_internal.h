@@ -65,8 +65,8 @@ struct state {
         struct buf changes; /* the rows that it will return next */
     } auth;
     struct index_catalog indexes;
-    struct shard_map
-        *shards;        /* a copy of the stored map, if it has the header's revision; may be NULL */
+    /* A copy of the stored map, which is valid if it has the header's revision. It may be NULL. */
+    struct shard_map *shards;
     struct draft draft; /* the changes of the entry that is being applied */
 
     bool viewed;             /* the present operation has called the base's `view` */
@@ -78,7 +78,7 @@ struct state {
     uint32_t past_effort_max;
     struct passes passes;
     struct vacancies vacancies[TABLES];
-    uint64_t keys_visited; /* by all scans, whether the keys exist or not; for tests */
+    uint64_t keys_visited; /* the keys that all scans have visited, even absent ones; for tests */
 
     struct { /* read by state_limits on other threads */
         _Atomic uint64_t bytes, rows, overflow, bulk, data, applied, flushed;

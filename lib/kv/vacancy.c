@@ -12,7 +12,7 @@ enum { UNUSED_FLUSHES_MAX = 8, CHAIN_MAX = 16 };
 struct vacancy {
     RB_ENTRY(vacancy) node;
     TAILQ_ENTRY(vacancy) uses;
-    struct slice low, high; /* they point into `bytes` */
+    struct slice low, high; /* the bounds, which point into `bytes` */
     kv_version since;
     kv_version earliest; /* the lowest `since` of the vacancies that were joined into it */
     uint64_t used;       /* vacancies.flushes at its last use */
@@ -33,8 +33,8 @@ static size_t bytes_of(const struct vacancy *v)
     return sizeof(*v) + v->low.len + v->high.len;
 }
 
-/* Returns a vacancy with these bounds, which is not in the tree yet. Unless `model` is NULL, it takes the versions from that,
- * and its place in the order of uses. */
+/* Returns a vacancy with these bounds, which is not in the tree yet. Unless `model` is NULL, the
+ * new vacancy takes its versions and its place in the order of uses from `model`. */
 static struct vacancy *derive(struct vacancies *all, struct vacancy *model, struct slice low,
                               struct slice high)
 {
@@ -194,7 +194,7 @@ static void chain_append(struct vacancies *all, struct chain *c, struct vacancy 
     }
 }
 
-/* Keeps a vacancy that is later than `since` from reaching across the bound. */
+/* Divides the vacancy that contains `bound` there, if its version is later than `since`. */
 static void cut_later(struct vacancies *all, struct slice bound, kv_version since)
 {
     struct vacancy *v = containing(all, bound);

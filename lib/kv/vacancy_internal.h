@@ -26,9 +26,10 @@ struct vacancies {
 
 void vacancies_init(struct vacancies *all);
 void vacancies_clear(struct vacancies *all);
-/* Must precede a scan. It drops all vacancies if keys may have changed without events. */
+/* Drops all vacancies if keys may have changed without events. It must precede each scan. */
 void vacancies_check(struct vacancies *all, const struct state_header *h);
-void vacancies_age(struct vacancies *all); /* drops those that stay unused for several flushes */
+/* Drops the vacancies that have stayed unused for several flushes. */
+void vacancies_age(struct vacancies *all);
 
 /* Records that no key from `low` (inclusive) to `high` (exclusive) has existed at any version from `since` on. */
 void vacancies_add(struct vacancies *all, struct slice low, struct slice high, kv_version since,

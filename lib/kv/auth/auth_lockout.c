@@ -3,10 +3,12 @@
 
 #include "lib/kv/auth/auth.h"
 
-/* In ascending order. The state cannot know whether a user has a certificate, unless the change is made with it. */
+/* The ways in which an administrator can log in, from the worst to the best. The state cannot know
+ * whether a user has a certificate, unless the change is made with that certificate. */
 enum way_in { NO_ADMINISTRATOR, PERHAPS_A_CERTIFICATE, EXPIRING_TOKEN, LASTING };
 
-static const struct auth_change no_change = {.action = AUTH_ENABLE}; /* it names no user or token */
+/* A change that names no user or token. */
+static const struct auth_change no_change = {.action = AUTH_ENABLE};
 
 bool auth_may_lock_out(const struct auth_change *c)
 {
@@ -24,7 +26,8 @@ static bool is_administrator(const struct auth_user *u)
     return false;
 }
 
-/* A login does not count, because it ends with the password. */
+/* Returns the best way in that a user has after the change. A login does not count, because it ends
+ * with the password. */
 static enum way_in way_of(const struct auth_user *u, struct identity who,
                           const struct auth_change *c, uint64_t wall_ms)
 {

@@ -142,7 +142,8 @@ static bool may_be_evicted(const struct run *r, uint64_t id)
     return false;
 }
 
-/* A node may still accept an evicted login, and learns from the header that it must not; see server/auth/logins.c. */
+/* Revokes a token, and counts the revocation of a login in the header. A node may still accept an
+ * evicted login, and learns from the header that it must not; see server/auth/logins.c. */
 static enum auth_refusal token_revoke(struct run *r)
 {
     struct state_header *h = &r->draft->header;

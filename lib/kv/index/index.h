@@ -128,9 +128,11 @@ struct index_query {
     struct index_past *past; /* NULL at first; state_index_collect may set it for one page */
 };
 
-/* Prepares a page that shows version `at`. Entries do not tell where it lists the keys that have changed since, or those with
- * truncated values, so this collects some more of their places in query->past. Entries may be applied between two calls. Once
- * `*complete` is set, state_index_page must follow at the same version. Fails with ERR_COMPACTED if the history lacks the events. */
+/* Prepares a page that shows version `at`. The index entries do not give the places of the keys
+ * that have changed since, or of those with truncated values, so each call collects some more of
+ * these places in query->past. Log entries may be applied between two calls. Once `*complete` is
+ * set, state_index_page must follow at the same version. Fails with ERR_COMPACTED if the history
+ * lacks the events. */
 [[nodiscard]] int state_index_collect(struct state *s, struct index_query *query, kv_version at,
                                       bool *complete, struct err *err);
 void index_past_free(struct index_past *past); /* accepts NULL */

@@ -178,7 +178,7 @@ struct index_search {
     uint32_t count;
     struct buf fields;
     struct slice found[INDEX_ELEMENTS_MAX]; /* in ascending order; they point into `fields` */
-    struct index_field lowest;              /* in the parser's `wanted` range */
+    struct index_field lowest;              /* the lowest field in the parser's `wanted` range */
 };
 
 static_assert(INDEXES_MAX <= 32, "a set of searches is a uint32_t");
@@ -188,8 +188,8 @@ struct place {
     struct index_parser *parser;
     uint32_t on_path; /* the searches whose pointer names it, or passes through it */
     uint32_t named;   /* those that name it, or the array of which it is an element */
-    uint16_t
-        passed[INDEXES_MAX];   /* for those in `on_path`: the bytes of the pointer that lead here */
+    /* For the searches in `on_path`: the bytes of the pointer that lead here. */
+    uint16_t passed[INDEXES_MAX];
     uint8_t tags[INDEXES_MAX]; /* and the tag of its next token */
     unsigned depth;            /* the arrays and objects around it */
     uint32_t elements;         /* if it is an array: those that have been read */

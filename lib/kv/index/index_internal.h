@@ -112,11 +112,13 @@ void index_store(struct draft *d, const struct index *index);
 
 /* ---- index_truncated.c ---- */
 
-/* Looks for some more of the keys whose values are truncated, and returns whether it knows them all. */
+/* Looks for some more of the keys whose values are truncated, and returns whether all are now
+ * known. */
 bool index_truncated_load(struct draft *d, const struct index *index);
-/* Then returns the first of them after a key, or an empty slice. It is valid until the next entry is applied. */
+/* Returns the first such key after `key`, or an empty slice. All must be known. The result is valid
+ * until the next entry is applied. */
 struct slice index_truncated_after(struct index_catalog *c, uint64_t id, struct slice key);
-/* Must be told of each change of a system row. */
+/* Keeps the sets of such keys up to date. It must be called for each change of a system row. */
 void index_truncated_note(struct index_catalog *c, const struct row *row, bool deleted);
 void index_truncated_forget(struct index_catalog *c);
 

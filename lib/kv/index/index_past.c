@@ -96,7 +96,8 @@ void index_past_free(struct index_past *past)
 
 /* ---- the cache ---- */
 
-/* A retried page may begin before the places that were kept, and a later one beyond all of them. */
+/* Returns whether the places that were kept can serve a page of this lookup. A retried page may
+ * begin before those places, and a later page beyond all of them. */
 static bool serves(struct index_past *kept, kv_version at, struct slice lookup, bool reverse,
                    struct slice after)
 {
@@ -128,7 +129,8 @@ void index_past_begin(struct index_past *past, struct index_catalog *c, struct s
         drop(past, f);
 }
 
-/* The entries are ordered from the newest to the oldest, which goes if none is free. */
+/* The cache is ordered from the newest lookup to the oldest, which is dropped if no slot is
+ * free. */
 void index_past_keep(struct index_past *past, struct index_catalog *c)
 {
     size_t i = 0;

@@ -15,28 +15,29 @@
 
 struct former {
     RB_ENTRY(former) node;
-    struct slice place; /* it ends with the key */
+    struct slice place; /* the key's position in the lookup: its field, and then the key */
     size_t key_len;
     uint8_t bytes[];
 };
 
 struct index_past {
     kv_version at;
-    struct buf
-        lookup; /* everything that the places depend on; empty before the first event is read */
+    /* Everything that the places depend on. It is empty before the first event is read. */
+    struct buf lookup;
     bool reverse;
-    struct buf after;           /* it has only the places beyond this one */
+    struct buf after;           /* only the places beyond this one are kept */
     struct event_position next; /* the first event that has not been read */
     struct index_walk walk;
     RB_HEAD(formers, former) formers;
     uint64_t bytes;
     bool cut;       /* the places beyond the last one were dropped to save memory */
-    uint32_t calls; /* of state_index_collect for this page */
+    uint32_t calls; /* the calls of state_index_collect for this page */
     uint32_t age;
 };
 
 struct index_past *index_past_new(kv_version at);
-/* Says which lookup an empty `past` is for, and fills it with what an earlier page of that lookup has left. */
+/* Assigns an empty `past` to a lookup, and fills it with the places that an earlier page of that
+ * lookup has left. */
 void index_past_begin(struct index_past *past, struct index_catalog *c, struct slice lookup,
                       bool reverse, struct slice after);
 /* Leaves the places to a later page, and makes `past` empty. */

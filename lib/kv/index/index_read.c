@@ -19,7 +19,7 @@
 #include "lib/kv/wire_internal.h"
 
 enum { CURSOR_HEAD_BYTES = 8 + 2 + 2, PLACE_BYTES = INDEX_FIELD_BYTES + LIMIT_KEY_BYTES };
-constexpr size_t WALK_BYTES = 1 << 20; /* of the truncated values that one call reads */
+constexpr size_t WALK_BYTES = 1 << 20; /* the bytes of truncated values that one call reads */
 static_assert(CURSOR_HEAD_BYTES + 2 * INDEX_FIELD_BYTES + PLACE_BYTES <= INDEX_CURSOR_BYTES,
               "a cursor fits");
 
@@ -322,7 +322,8 @@ static void take_place(void *collection, const struct row *row, struct slice pla
         index_past_add(c->past, place, row->key.len, c->search->draft->state->passes.bytes_max);
 }
 
-/* Only the first event of a key after the page's version has a former row that is not newer than that. */
+/* Adds the place that an event's key had at the page's version. Only the key's first event after
+ * that version has a former row that is old enough. */
 static bool take_former(void *collection, const struct event *e)
 {
     const struct collection *c = collection;
@@ -337,7 +338,9 @@ static bool take_former(void *collection, const struct event *e)
     return true;
 }
 
-/* Keys change without events only where the three numbers of the header do. */
+/* Describes the lookup to the cache of places. The description includes shard_revision,
+ * history_start and mirror_role, because keys change without events only if one of those
+ * changes. */
 static void begin_past(struct state *s, const struct search *x, const struct index_query *q)
 {
     const struct state_header *h = &s->header;
@@ -385,9 +388,9 @@ struct page {
     void *argument;
     uint32_t rows;
     uint64_t bytes;
-    struct former *former; /* the next one; NULL if there is none */
+    struct former *former; /* the next former place; NULL if there is none */
     bool full;
-    uint8_t place[PLACE_BYTES]; /* the last one that was passed */
+    uint8_t place[PLACE_BYTES]; /* the last place that the page has passed */
 };
 
 static void pass_place(struct search *x, struct page *p, struct slice place)
@@ -443,7 +446,8 @@ static bool emit_formers(struct search *x, struct page *p, struct slice last)
     return !p->full && x->draft->code == 0;
 }
 
-/* Returns the number of entries that it has passed. */
+/* Emits the rows of index entries, and the former rows between them. Returns the number of entries
+ * that it has passed. */
 static uint32_t emit_entries(struct search *x, struct page *p, const struct row_list *entries)
 {
     uint32_t passed = 0;
@@ -492,8 +496,9 @@ int state_index_page(struct state *s, const struct index_query *q, range_emitter
 
 /* ---- a count ---- */
 
-/* Entries have no history. Keys do, so a count is corrected for the keys that have moved into or out of
- * the part that it has passed. It passes the truncated values first, and then the entries. */
+/* The correction of a count. Index entries have no history. Keys do, so a count is corrected for
+ * the keys that have moved into or out of the part that it has passed. A count passes the truncated
+ * values first, and then the entries. */
 struct correction {
     const struct search *search;
     const struct index_walk *walk;

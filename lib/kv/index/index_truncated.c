@@ -47,7 +47,8 @@ static bool has_index(const struct index_catalog *c, uint64_t id)
     return false;
 }
 
-/* It may replace the set of an index that is gone, which has become empty with that index's rows. */
+/* Makes an empty set for an index. The new set may replace that of an index that is gone, which
+ * became empty when that index's rows were deleted. */
 static struct truncated_set *set_begin(struct index_catalog *c, uint64_t id)
 {
     size_t i = 0;

@@ -79,7 +79,8 @@ static bool is_urgent(struct draft *d, enum system_kind kind, uint64_t id, uint6
                0;
 }
 
-/* A deadline that is urgent stays so. */
+/* Moves the deadline of a lease or waiter from `from_ms` to `to_ms`, where 0 means none. A deadline
+ * that is urgent stays urgent. */
 static void move(struct draft *d, enum system_kind kind, uint64_t id, uint64_t from_ms,
                  uint64_t to_ms, bool becomes_urgent)
 {
@@ -430,9 +431,10 @@ uint64_t state_take_expired_leases(struct state *s)
     return count;
 }
 
-/* Ends what is due in one order of deadlines, and lowers `next_expiry_ms` to the first deadline that remains there.
- * The scans begin at `from_ms`, because the rows before it are all deleted. They do not see the tick's own writes,
- * so `first_is_served` says that the first row is of a lease that it has already handled. */
+/* Ends what is due in one order of deadlines, and lowers `next_expiry_ms` to the first deadline
+ * that remains there. The scans begin at `from_ms`, because the rows before it are all deleted.
+ * They do not see the tick's own writes, so `first_is_served` says that the first row belongs to a
+ * lease that the tick has already handled. */
 static void expire_in_order(struct draft *d, enum system_kind order, uint64_t from_ms,
                             bool first_is_served, struct budget *budget)
 {

@@ -30,6 +30,7 @@ static inline uint64_t places_bit(size_t position)
 }
 
 struct draft;
-uint64_t places_keep(struct draft *d, struct slice places); /* returns the number of the result */
+/* Runs the step, and returns the number of its result. */
+uint64_t places_keep(struct draft *d, struct slice places);
 
 #endif

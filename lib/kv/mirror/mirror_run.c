@@ -266,7 +266,7 @@ int mirror_end_stage(struct draft *d, const struct command *c, raft_index index)
         h->leases_renewed_ms = d->now_ms > 0 ? d->now_ms : 1;
     }
     h->stage = c->stage;
-    h->joined_version = 0; /* it has served no watch yet */
+    h->joined_version = 0; /* the cluster has served no watch yet */
     h->closed_status = c->closes_status;
     if (state_is_dense(h) && converted > 0)
         open_densely(d, converted, c->opening_version);

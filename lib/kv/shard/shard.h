@@ -72,8 +72,8 @@ struct shard_row {
 
 struct shard_cluster {
     struct digest id;
-    kv_version
-        stamp; /* the cluster's own version when it recorded these URLs; 0: an operator gave them */
+    /* The cluster's own version when it recorded these URLs; 0 if an operator gave them. */
+    kv_version stamp;
     char urls[SHARD_URLS_BYTES]; /* of some of its members, separated by commas */
 };
 

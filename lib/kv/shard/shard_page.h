@@ -36,10 +36,10 @@ struct shard_position {
     struct event_position events;
     kv_version journal_version; /* these two name the next row of the journal */
     uint32_t journal_row;
-    raft_index
-        sessions_at; /* it has the sessions that were last used up to this index of the source's log */
-    bool whole;      /* the cursor has reached the end */
-    bool current;    /* these two are as in struct shard_side */
+    /* The target has the sessions that were last used up to this index of the source's log. */
+    raft_index sessions_at;
+    bool whole;   /* the cursor has reached the end */
+    bool current; /* these two are as in struct shard_side */
     kv_version sealed;
     uint32_t cursor_len;
     uint8_t cursor[SHARD_CURSOR_BYTES]; /* the table and the key of the last row */
@@ -108,8 +108,8 @@ struct shard_message {
     struct slice leader;
     struct shard_side side;
     struct shard_position position;
-    enum move_outcome
-        failure; /* why the sender, a target, has refused the last page; MOVE_OPEN if it has not */
+    /* Why the sender, a target, has refused the last page; MOVE_OPEN if it has not. */
+    enum move_outcome failure;
     bool wants_whole_catalog;
     /* Only a reply has data, which is that of a step of this kind: SHARD_IMPORT or SHARD_CATALOG. A request
      * repeats the kind of the last reply. */

@@ -11,8 +11,8 @@ int shard_verify(const struct state_base *base, const struct state_header *heade
 
 struct shard_effects {
     bool purges; /* it may delete keys without naming them */
-    bool
-        shifts; /* it may raise the shift, or bring rows that have the versions of another cluster */
+    /* The command may raise the shift, or bring rows that have the versions of another cluster. */
+    bool shifts;
 };
 /* Reports the keys and sessions that the payload of a COMMAND_SHARD carries. */
 struct shard_effects shard_step_changes(struct slice step, const struct mirror_changes *visit);

@@ -57,8 +57,8 @@ enum txn_kind {
     TXN_ADVANCE = 18,
     TXN_AUTH = 19,  /* see auth_change_append; it cannot have fences either */
     TXN_INDEX = 20, /* see index_create_append */
-    TXN_ALARM =
-        21, /* format 4; number: sets state_header.over_quota if it is not 0, and clears it otherwise */
+    /* Format 4. Sets state_header.over_quota if `number` is not 0, and clears it otherwise. */
+    TXN_ALARM = 21,
     TXN_KEEP_PLACES = 22, /* format 7; value: the waiters of locks, as lease/places.h describes */
     TXN_KINDS
 };
@@ -68,7 +68,8 @@ enum txn_flag {
     /* A put with one of these needs the key to exist, and must not give that part itself. */
     TXN_KEEP_VALUE = 1 << 1,
     TXN_KEEP_LEASE = 1 << 2,
-    /* Format 7, and only for an addition without `lease`: a key that has a lease keeps it, and any other gets `ttl_ms`. */
+    /* An addition keeps the lease of its key, and a key without a lease gets `ttl_ms`. The flag
+     * needs format 7, and an addition without `lease`. */
     TXN_INHERIT_LEASE = 1 << 3,
 };
 
@@ -97,9 +98,9 @@ extern const char *const txn_part_names[TXN_PARTS]; /* as in the API */
 
 enum {
     TXN_FENCES_MAX = 16,
-    TXN_STEPS_MAX =
-        LIMIT_BATCH_WRITES, /* in each of the other parts, with all that is nested in it */
-    TXN_DEPTH_MAX = 32,     /* of nested transactions */
+    /* The most steps in each of the other parts, with all that is nested in that part. */
+    TXN_STEPS_MAX = LIMIT_BATCH_WRITES,
+    TXN_DEPTH_MAX = 32,                                     /* of nested transactions */
     TXN_BYTES_MAX = LIMIT_VALUE_BYTES_CEILING + (60 << 10), /* of the encoded steps */
     /* The encoded results: the values that a transaction may read, and the key of each step. */
     TXN_RESULTS_BYTES_MAX = 2 * TXN_BYTES_MAX + (1 << 20),

@@ -138,8 +138,8 @@ void txn_numbers_add(struct txn_numbers *n, uint64_t number);
 enum {
     NUMBERS_OVERFLOW = 1 << 0,
     NUMBERS_CUT_BY_BASE = 1 << 1, /* see shard/shard_session.c */
-    NUMBERS_UNVERSIONED =
-        1 << 2, /* the entry has taken no version, so that of its result is the one before it */
+    /* The entry has taken no version, so its result has the version before it. */
+    NUMBERS_UNVERSIONED = 1 << 2,
 };
 void txn_numbers_give_up(struct txn_numbers *n); /* the results will come from the history */
 

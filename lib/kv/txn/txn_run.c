@@ -21,7 +21,8 @@ struct run {
     struct txn_budget read;
     uint64_t cleared_rows, cleared_bytes; /* the keys that its spans with an end have passed */
     bool changes_catalog;
-    bool has_condition;    /* at the outermost level, so its puts may take a lock */
+    /* The outermost level has a condition, so the transaction's puts may take a lock. */
+    bool has_condition;
     uint32_t present_rows; /* the keys that the spans of its ranges of the past have now */
 };
 
@@ -186,7 +187,7 @@ static int run_add(struct run *r, const struct txn_step *s)
     if (ckd_add(&sum, sum, (int64_t)s->number))
         return ERR_OVERFLOW;
     const struct slice value = txn_number_text((uint64_t)sum, text);
-    if (lease != 0) /* its rows stay as they are, even if it has ended and awaits a tick */
+    if (lease != 0) /* the lease's rows do not change, even if it has ended and awaits a tick */
         draft_put(r->draft, TABLE_KEYS, s->key, value, lease);
     else
         status = write_key(r->draft, s, value, &lease);
@@ -317,7 +318,8 @@ static int run_advance(struct draft *d, kv_version version)
 
 /* ---- operations ---- */
 
-/* The revocation of a token that is not listed may succeed, for the sake of an evicted login, and still says AUTH_NO_TOKEN. */
+/* Runs a change of users, roles or tokens. The revocation of a token that is not listed may
+ * succeed, for the sake of an evicted login, and its result still says AUTH_NO_TOKEN. */
 static int run_auth(struct run *r, const struct txn_step *s)
 {
     struct auth_change change;

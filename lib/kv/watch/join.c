@@ -1,4 +1,4 @@
-/* See join.h. */
+/* The version at which an empty cluster joins another; see join.h. */
 #include "lib/kv/watch/join.h"
 
 #include "lib/kv/mirror/mirror.h"
@@ -22,7 +22,8 @@ bool join_voids(const struct state_header *h, kv_version from)
     return from > STATE_FIRST_VERSION + 1 && from <= h->joined_version;
 }
 
-/* Dense versions stay at the first until a key is written. */
+/* A cluster with dense versions may join in any format, because its version stays at the first
+ * until a key is written. */
 int join_judge(const struct state_header *h, struct err *err)
 {
     if (!join_is_possible(h) || state_has(h, FEATURE_JOINED_VERSION) || state_is_dense(h))
