@@ -91,8 +91,8 @@ struct log_facts {
     /* raft.db is in WAL mode but has no WAL, so its newest entries may be missing */
     bool lacks_wal;
     bool empty_wal; /* the WAL has no header, so it may have replaced one that was not copied */
-    raft_index
-        lost_end; /* an acknowledged entry that the log lacks (log_end.h); 0 if none is known */
+    /* An acknowledged entry that the log lacks (log_end.h); 0 if none is known. */
+    raft_index lost_end;
 };
 
 /* Checks raft.db and its segments: its WAL, pages, format and meta rows, and the log. The log is checked for

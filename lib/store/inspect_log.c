@@ -202,8 +202,10 @@ static bool place_check(struct look *l, const struct entry *e)
     return next;
 }
 
-/* A start that drops damage leaves it in a segment which also has later entries. If the damage is in a row's key, the entries
- * that this hides are reported as missing, because the end of a segment is known. */
+/* Reports a damaged row, which is only a note if the row is compacted and lies in a segment. A
+ * start that drops damage leaves it in a segment which also has later entries. If the damage is in
+ * a row's key, the entries that it hides are reported as missing, because the end of a segment is
+ * known. */
 static void damaged(struct look *l, raft_index index, const struct err *err)
 {
     if (index <= l->facts->base && l->end != UINT64_MAX) {

@@ -46,9 +46,11 @@ int backup_read(const char *path, struct backup_facts *out, struct err *err);
  * This neither writes to the file nor creates files beside it. */
 int backup_prove(const char *path, struct backup_facts *out, struct err *err);
 
-/* Does what backup_prove does, and leaves a backup whose rows and large values SQL shows. Every release that knows its format reads
- * that. If the backup needs a conversion, that is written to the empty or missing file `spare`, synced, and renamed to `path`.
- * Otherwise, and after an error, `path` is unchanged and the caller deletes `spare`. ERR_CORRUPT always concerns the original. */
+/* Does what backup_prove does, and leaves a backup whose rows and large values SQL shows. Every
+ * release that knows the backup's format can read the result. If the backup needs a conversion, the
+ * copy is written to the empty or missing file `spare`, synced, and renamed to `path`. Otherwise,
+ * and after an error, `path` is unchanged and the caller deletes `spare`. ERR_CORRUPT always
+ * concerns the original. */
 int backup_expand(const char *path, const char *spare, struct backup_facts *facts, struct err *err);
 
 struct shard_map;

@@ -102,11 +102,11 @@ static int add_unchanged(struct expansion *x, sqlite3_stmt *st, struct err *err)
     return tree_writer_add(x->to, columns, (size_t)count, err);
 }
 
-/* The tables of the blocks stay empty. */
+/* The tables that are copied. The tables of the blocks stay empty. */
 static const struct table {
     const char *name;
     int (*add)(struct expansion *x, sqlite3_stmt *st, struct err *err);
-    enum kv_table rows; /* if there is no `add` */
+    enum kv_table rows; /* the rows to copy if there is no `add` */
     bool has_rowids;
 } tables[] = {
     {"meta", .add = add_unchanged},
@@ -120,7 +120,7 @@ static const struct table {
 };
 enum { TABLES = sizeof(tables) / sizeof(tables[0]) };
 
-/* No table has an index, so SQLite returns the rows in the order of its tree. */
+/* Copies one table. No table has an index, so SQLite returns the rows in the order of its tree. */
 static int copy_table(struct expansion *x, const struct table *t, struct err *err)
 {
     sqlite3_stmt *st = nullptr;
@@ -195,7 +195,8 @@ static int convert(const char *path, const char *spare, struct backup_facts *fac
     return code;
 }
 
-/* The sum list of the original, if it has one, does not fit the copy. */
+/* Renames the copy to `path`, and deletes the sum list of the original, which does not fit the
+ * copy. */
 static int replace(const char *path, const char *spare, struct err *err)
 {
     char sums[PATH_MAX + sizeof(SUM_LIST_SUFFIX)];
@@ -216,7 +217,7 @@ int backup_expand(const char *path, const char *spare, struct backup_facts *fact
     code = code ? code : replace(path, spare, &why);
     if (code == 0)
         return 0;
-    /* Only a proof of the original tells its damage from a failure of the copy. */
+    /* Only backup_prove on the original tells damage in it from a failure of the copy. */
     if (backup_prove(path, facts, err) == ERR_CORRUPT)
         return ERR_CORRUPT;
     err_prefix(&why, "cannot convert the backup for SQL queries (--compact skips that step)");

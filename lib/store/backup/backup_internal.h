@@ -12,7 +12,7 @@ struct backup_header {
     uint64_t bytes;   /* the size of the whole file, according to its first page */
     bool wal_mode;    /* the database was in WAL mode */
     bool sqlite_copy; /* as in struct backup_facts */
-    bool of_member;   /* see member_mark.h */
+    bool of_member;   /* the file is a member's state; see member_mark.h */
 };
 
 /* Parses the first page, of which `len` bytes could be read. `name` is used in messages. Returns

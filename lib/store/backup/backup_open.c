@@ -63,7 +63,8 @@ static bool lies_beside_log(const char *path, char directory[PATH_MAX])
     return backup_is_named_as_state(path) && lstat(log, &st) == 0;
 }
 
-/* The file in the data directory may be a link, and so may the user's name for it. */
+/* Both the given path and its target are tested, because the file in the data directory may be a
+ * link, and so may the user's name for it. */
 bool backup_has_log(const char *path, char directory[PATH_MAX])
 {
     char target[PATH_MAX];

@@ -19,7 +19,8 @@ enum backup_kind backup_kind_of(const char *path);
 
 /* Returns whether the name is that of a kv.N.db, which no backup is given. */
 bool backup_is_named_as_state(const char *path);
-bool backup_is_member_state(const char *path); /* by that name, or by the mark of member_mark.h */
+/* Returns whether the file is a member's state, by such a name or by the mark of member_mark.h. */
+bool backup_is_member_state(const char *path);
 /* Returns whether the path, or "-", is the state file of a data directory, whose log may have later writes. If so, `directory`
  * receives the path of that directory. */
 bool backup_has_log(const char *path, char directory[PATH_MAX]);
@@ -35,14 +36,14 @@ struct backup {
     /* The caller sets these, and all others to zero. Files and streams are always accepted. */
     bool accepts_shards, accepts_etcd;
     bool wants_views;
-    const char
-        *temp_dir; /* where a stream is unpacked; if it is NULL, the caller unpacks `stream` */
+    /* Where a stream is unpacked. If it is NULL, the caller unpacks `stream`. */
+    const char *temp_dir;
 
     enum backup_kind kind;
     size_t count;
     struct backup_part *parts; /* one for each file of RaftKV */
-    struct backup_stream
-        *stream; /* without `temp_dir`, only its first page has been read and verified */
+    /* Without `temp_dir`, only the first page of this stream has been read and verified. */
+    struct backup_stream *stream;
 };
 
 /*

@@ -90,7 +90,8 @@ static int cookie_set(sqlite3 *db, uint64_t id, struct err *err)
     enum { UNSET_COOKIE = 2 }; /* one for each table */
     char sql[64];
     snprintf(sql, sizeof(sql), "PRAGMA schema_version=%" PRIu64, (UNSET_COOKIE + id) & INT32_MAX);
-    sqlite3_db_config(db, SQLITE_DBCONFIG_DEFENSIVE, 0, nullptr); /* that mode ignores the pragma */
+    /* The defensive mode would ignore the pragma. */
+    sqlite3_db_config(db, SQLITE_DBCONFIG_DEFENSIVE, 0, nullptr);
     return sq_exec(db, sql, err);
 }
 
@@ -246,8 +247,10 @@ static bool checkpoint_pays(const struct log_store *s, uint64_t segment_bytes, b
            (wal_is_long(s) && (scarce || ENTRIES_SHARE * s->wal_entry_bytes < wal_bytes(s)));
 }
 
-/* A segment frees nothing until kv.db has all of its entries, and that flush may depend on the space of the older ones. A large
- * file therefore returns its space through holes (log_space.c) for as long as the disk could not take such a flush. */
+/* Returns whether raft.db must shrink before it is rolled. A segment frees nothing until kv.db has
+ * all of its entries, and that flush may depend on the space of the older entries. A large file
+ * therefore returns its space through holes (log_space.c) for as long as the disk could not take
+ * such a flush. */
 static bool must_shrink_first(const struct log_store *s)
 {
     const struct log_space *r = &s->space;

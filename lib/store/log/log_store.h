@@ -134,7 +134,9 @@ struct log_write {
     raft_index truncate_from; /* first index to delete; 0 for no truncation */
     struct entry *const *entries;
     size_t entry_count;
-    bool marks_end; /* others will rely on it, so its loss must be noticed (log_end.h) */
+    /* Whether to update the end mark (log_end.h). Other members will rely on the write, so its loss
+     * must be noticed. */
+    bool marks_end;
     /* Set only in the first write that a member makes in a cluster, and zero otherwise. */
     bool set_cluster;
     struct digest cluster_id;
@@ -204,7 +206,9 @@ int log_store_scrub(struct log_store *s, struct scrub_step *step, struct err *er
 
 struct log_damage {
     raft_index entry; /* the one that could not be read */
-    raft_index last;  /* of its file, which a compaction up to here deletes without reading it */
+    /* The last entry of the damaged file. A compaction up to here deletes that file without reading
+     * it. */
+    raft_index last;
 };
 /* Describes the ERR_CORRUPT of the last read or scrub. A damaged raft.db becomes a segment at the next log_store_tidy. */
 struct log_damage log_store_isolate(struct log_store *s);

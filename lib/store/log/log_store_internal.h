@@ -17,7 +17,8 @@
 enum { LOG_VERSION_UNSEGMENTED = 1, LOG_VERSION = 3 };
 enum { LOG_APPLICATION_ID = 0x524b564c /* "RKVL" */ };
 extern const char log_schema[];
-extern const struct sq_format log_format, log_format_latest; /* the first accepts every version */
+/* The formats of raft.db. `log_format` accepts every version, and new files get the latest. */
+extern const struct sq_format log_format, log_format_latest;
 
 struct log_space {
     int fd;               /* a descriptor separate from SQLite's; -1 until opened */
@@ -33,8 +34,8 @@ struct log_space {
 struct log_spares {
     uint64_t until_us; /* obsolete segments are kept until then; 0 if they are not */
     uint64_t segment_bytes;
-    uint64_t
-        damaged_id; /* no file up to this one is kept, because it may have an unreadable sector */
+    /* No file up to this id is kept, because it may have an unreadable sector. */
+    uint64_t damaged_id;
 };
 
 enum { LOG_META_COLUMNS = 3 };

@@ -5,11 +5,12 @@
 #include "lib/store/migrate/migrate_internal.h"
 #include "lib/store/state/kv_writer_internal.h"
 
-enum {
-    PASSED_ROW_BYTES = 128
-}; /* passing a row writes nothing, and is charged only to bound the time */
+/* The charge for a row that is only passed. Passing writes nothing, and is charged only to bound
+ * the time. */
+enum { PASSED_ROW_BYTES = 128 };
 
-/* Does nothing unless the key exists and holds a large value itself. */
+/* Moves the value of a key to table large. Does nothing unless the key exists and its row holds a
+ * large value itself. */
 static int value_move(struct kv_tables *t, struct kv_rows *c, struct slice key, uint64_t *budget,
                       struct err *err)
 {

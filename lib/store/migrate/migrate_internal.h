@@ -11,7 +11,7 @@ struct log_store;
 int migrate_log(struct log_store *s, struct err *err);
 /* Gives a state file the tables of a later format. From format 5 on, a small file also gets blocks. */
 int migrate_schema(sqlite3 *db, uint64_t from, uint64_t to, struct err *err);
-/* Does that for the format of `head`, and adds what table meta and `head` then need. */
+/* Calls migrate_schema for the format of `head`, and adds what table meta and `head` then need. */
 int migrate_state(struct sq_meta *meta, uint64_t from, struct kv_head *head, struct err *err);
 /* Moves large values of format 2 to table large, in key order from head->unmoved, until about `budget` bytes are written. */
 int migrate_large_values(struct kv_tables *t, struct kv_head *head, uint64_t budget,

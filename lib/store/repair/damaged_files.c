@@ -86,8 +86,8 @@ const char *damaged_device(const struct data_dir *dir, char out[DAMAGED_DEVICE_B
 
 struct selection {
     struct data_dir *dir;
-    uint64_t
-        generation; /* of the state to select; 0 selects all states and snapshots, and the log */
+    /* The generation of the state to select. 0 selects all states and snapshots, and the log. */
+    uint64_t generation;
     const volatile bool *cancelled;
     struct err *err;
 };

@@ -7,17 +7,18 @@
 enum {
     BTREE_USABLE = PAGE_BYTES - PAGE_SUM_BYTES,
     BTREE_LINK = 4,       /* size of a page number */
-    BTREE_BLOB_TYPE = 12, /* that of an empty blob; lower types are NULL and numbers */
+    BTREE_BLOB_TYPE = 12, /* the serial type of an empty blob; lower ones are NULL and numbers */
     BTREE_DEPTH_MAX = 20,
     BTREE_MAP_ENTRY_BYTES = 1 + BTREE_LINK,
-    /* A page of the pointer map, and those that it describes. */
+    /* The distance between two pages of the pointer map: one such page, and those that it
+     * describes. */
     BTREE_MAP_STRIDE = BTREE_USABLE / BTREE_MAP_ENTRY_BYTES + 1,
 };
 
 /* With pages of this size, the map never falls on the lock page. */
 static_assert((PAGE_NEVER_WRITTEN - 2) % BTREE_MAP_STRIDE != 0, "the map is evenly spaced");
 
-/* The first byte of a page. */
+/* The kinds of pages, as their first byte gives them. */
 enum { BTREE_INNER = 2, BTREE_INNER_ROWID = 5, BTREE_LEAF = 10, BTREE_LEAF_ROWID = 13 };
 
 /* What the pointer map says of a page. */

@@ -18,8 +18,9 @@ void cold_read_watch(struct cold_watch *w)
     watch = w;
 }
 
-/* SQLite asks for the rest after a short read. Every other doubtful result is left to a plain read, including 0, which
- * Linux 5.9 and 5.10 may return before the end of the file (readv(2)). */
+/* Replaces SQLite's pread, and notes a cold read in the thread's watch. SQLite asks for the rest
+ * after a short read. Every other doubtful result is left to a plain read, including 0, which Linux
+ * 5.9 and 5.10 may return before the end of the file (readv(2)). */
 static ssize_t watched_pread(int fd, void *out, size_t len, off_t offset)
 {
     struct cold_watch *w = watch;
@@ -55,7 +56,7 @@ bool cold_read_await(struct cold_range range)
     return pread(range.fd, page, MIN(range.len, sizeof(page)), range.offset) > 0;
 }
 
-/* SQLite uses one of the two names, and refuses neither. */
+/* SQLite calls either pread64 or pread, and accepts a replacement under both names. */
 void cold_read_install(void)
 {
     sqlite3_vfs *vfs = sqlite3_vfs_find("unix");

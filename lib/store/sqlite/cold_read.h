@@ -26,7 +26,8 @@ struct cold_watch {
 
 /* Watches the calling thread's reads until the next call. NULL watches none. */
 void cold_read_watch(struct cold_watch *w);
-/* Converts the result of the system's xRead. Unlike an I/O error, an interrupt leaves the transaction of a reader open. */
+/* Converts the result of the system's xRead, so that a read which has yielded gives
+ * SQLITE_INTERRUPT. Unlike an I/O error, an interrupt leaves the transaction of a reader open. */
 int cold_read_result(int code);
 /* Waits until the page cache has the range, of at most one page of a state file. Returns false if the read fails. */
 bool cold_read_await(struct cold_range range);

@@ -176,7 +176,8 @@ int sq_open_disposable(const char *path, sqlite3 **db, struct err *err)
     if (code != 0)
         return code;
     reserve(*db);
-    sqlite3_db_config(*db, SQLITE_DBCONFIG_DEFENSIVE, 0, nullptr); /* which ignores this mode */
+    /* The defensive mode would ignore journal_mode=OFF. */
+    sqlite3_db_config(*db, SQLITE_DBCONFIG_DEFENSIVE, 0, nullptr);
     code = sq_exec(*db, "PRAGMA journal_mode=OFF", err);
     sqlite3_db_config(*db, SQLITE_DBCONFIG_DEFENSIVE, 1, nullptr);
     return code;

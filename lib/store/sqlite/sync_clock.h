@@ -1,4 +1,5 @@
-/* Lets other threads see when a thread last ended a sync. That tells work of many slow syncs from a disk that hangs. */
+/* Lets other threads see when a thread last ended a sync. They can thus tell a long series of slow
+ * syncs from a disk that hangs. */
 #ifndef RAFTKV_STORE_SYNC_CLOCK_H
 #define RAFTKV_STORE_SYNC_CLOCK_H
 

@@ -15,9 +15,9 @@
 #include "lib/store/sqlite/btree_format.h"
 
 enum {
-    CELLS_MAX = BTREE_USABLE / 6, /* a cell and its offset take at least that */
+    CELLS_MAX = BTREE_USABLE / 6, /* a cell and its offset take at least 6 bytes */
     VARINT_BYTES = 9,
-    RUN_PAGES = 64, /* written at once */
+    RUN_PAGES = 64, /* the pages that are written at once */
     AT_PAGE_COUNT = 28,
 };
 
@@ -36,9 +36,9 @@ struct tree_writer {
     unsigned height;
     struct level levels[BTREE_DEPTH_MAX];
     struct buf record;
-    uint32_t pages;      /* in the file, including `run` */
-    uint32_t run_pages;  /* the last ones, which have not been written */
-    uint32_t map_number; /* of the page in `map`; 0 if there is none */
+    uint32_t pages;      /* the pages of the file, including those in `run` */
+    uint32_t run_pages;  /* the last pages, which are in `run` and have not been written */
+    uint32_t map_number; /* the number of the page in `map`; 0 if there is none */
     uint8_t map[PAGE_BYTES];
     uint8_t run[RUN_PAGES][PAGE_BYTES];
 };
@@ -54,7 +54,7 @@ static void write_pages(struct tree_writer *w, uint32_t first, uint8_t *pages, u
                     &w->error);
 }
 
-/* A page that has not been written reads as zeros. */
+/* Reads a page of the file. A page that has not been written reads as zeros. */
 static void read_page(struct tree_writer *w, uint32_t number, uint8_t page[PAGE_BYTES])
 {
     size_t len = PAGE_BYTES;
@@ -150,7 +150,7 @@ static uint64_t type_of(const struct tree_column *c, size_t *len)
     return type;
 }
 
-/* The column of a rowid holds NULL. */
+/* Encodes a row as a record of SQLite, in w->record. The column of a rowid holds NULL. */
 static struct slice encode_record(struct tree_writer *w, const struct tree_column *columns,
                                   size_t count)
 {
@@ -175,7 +175,7 @@ static struct slice encode_record(struct tree_writer *w, const struct tree_colum
     return slice_of(w->record.data, header[0] + len);
 }
 
-/* Returns the number of the first page. */
+/* Writes the rest of a record to overflow pages, and returns the number of the first one. */
 static uint32_t write_overflow(struct tree_writer *w, struct slice rest)
 {
     enum { ROOM = BTREE_USABLE - BTREE_LINK };
@@ -274,7 +274,8 @@ static void split(struct tree_writer *w, unsigned depth)
     memcpy(cell + BTREE_LINK, divider, len);
 }
 
-/* Returns the space of the new cell. */
+/* Adds a cell to the open page of a level, which is split first if it is full. Returns the space of
+ * the new cell. */
 static uint8_t *add_cell(struct tree_writer *w, unsigned depth, size_t len, bool spills)
 {
     struct level *l = &w->levels[depth];

@@ -21,7 +21,8 @@ struct tree_column {
 };
 
 struct tree_writer;
-/* SQLite must have made the file with page checksums and a pointer map, and closed it. It has `pages` pages. */
+/* Returns a writer for a file that has `pages` pages. SQLite must have made the file with page
+ * checksums and a pointer map, and closed it. */
 struct tree_writer *tree_writer_new(struct plain_file *file, uint32_t pages);
 /* Begins the table that has this root page. */
 void tree_writer_begin(struct tree_writer *w, uint32_t root, bool has_rowids);

@@ -134,8 +134,8 @@ struct turning {
     uint32_t before[2]; /* the checksums after the previous frame */
     bool (*wanted)(const struct scan *s, const void *argument);
     const void *argument;
-    struct suspects
-        *all;   /* if it is set, the search collects all solutions there, and keeps none */
+    /* If this is set, the search collects all solutions there, and keeps none. */
+    struct suspects *all;
     size_t bit; /* the result */
 };
 

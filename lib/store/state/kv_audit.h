@@ -20,8 +20,8 @@ struct kv_audit {
     struct digest values; /* kv_large_digest: its sum over the owners minus that over the table */
     bool values_counted;  /* the table's part of `values` is there already */
     struct digest starts, landmarks; /* the sums that the events call for */
-    bool
-        incomplete; /* rows or events could not be read, so checks that need them all are skipped */
+    /* Rows or events could not be read, so the checks that need them all are skipped. */
+    bool incomplete;
 };
 
 void kv_audit_row(struct kv_audit *a, const struct kv_stored *s);

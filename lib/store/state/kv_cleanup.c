@@ -4,8 +4,9 @@
 #include "lib/base/check.h"
 #include "lib/store/state/kv_tables_internal.h"
 
-/* The WAL grows by a page for each block, landmark or value that is changed. Deleting a long value writes next to nothing, and
- * is charged only to bound the time. */
+/* A deleted value is charged its size divided by this number. The WAL grows by a page for each
+ * block, landmark or value that is changed. Deleting a long value writes next to nothing, and is
+ * charged only to bound the time. */
 enum { DELETED_BYTES_SHARE = 8 };
 
 static int value_delete(struct kv_tables *t, const struct kv_event *e, uint64_t *budget,

@@ -63,12 +63,12 @@ struct kv_reader {
     bool in_transaction;
     uint64_t epoch;       /* kv_epoch when the transaction began */
     raft_index applied;   /* as the transaction sees it */
-    uint64_t format;      /* that for which the statements are prepared; 0: none */
+    uint64_t format;      /* the format for which the statements are prepared; 0: none */
     bool watches, missed; /* see kv_reader_watch */
     struct kv_miss miss;
-    struct cold_watch cold; /* of one call */
+    struct cold_watch cold; /* the watch of one call */
     pthread_mutex_t files;  /* held while another thread uses a descriptor of `db` */
-    uint64_t connection;    /* counts those that were closed; changes under that mutex */
+    uint64_t connection;    /* counts the closed connections; changes under `files` */
     struct table rows, system;
     struct events events;
     struct state_base system_base;
@@ -344,7 +344,8 @@ bool kv_reader_unwatch(struct kv_reader *r, struct kv_miss *miss)
     return r->missed;
 }
 
-/* The descriptor is SQLite's, because closing a duplicate would release SQLite's POSIX locks. */
+/* The wait uses SQLite's own descriptor, because closing a duplicate would release SQLite's POSIX
+ * locks. */
 bool kv_reader_await(struct kv_reader *r, const struct kv_miss *miss)
 {
     pthread_mutex_lock(&r->files);
@@ -359,7 +360,9 @@ static void watch_begin(struct kv_reader *r)
     cold_read_watch(r->watches ? &r->cold : nullptr);
 }
 
-/* A read that has yielded keeps the transaction, because beginning one costs several times as much as finding a key. */
+/* Ends the watch of one call, records a cold read, and returns the call's result. A read that has
+ * yielded keeps the transaction, because beginning one costs several times as much as finding a
+ * key. */
 static int watch_end(struct kv_reader *r, int code, struct err *err)
 {
     cold_read_watch(nullptr);

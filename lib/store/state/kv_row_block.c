@@ -8,8 +8,8 @@
 enum {
     OFFSET_BYTES = 2,
     TRAILER_BYTES = OFFSET_BYTES + 1,
-    RESTART_COST_SHARE =
-        8, /* a restart row may repeat this share of the bytes since the last one */
+    /* A restart row may repeat this share of the bytes since the last one. */
+    RESTART_COST_SHARE = 8,
 };
 
 /* ---- encoding ---- */

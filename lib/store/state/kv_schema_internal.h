@@ -6,12 +6,14 @@
 
 enum { KV_APPLICATION_ID = 0x524b564b }; /* "RKVK" */
 
-/* In format 2 `value` is the last column, so that reading the others does not touch its overflow
- * pages. That stays true for such a row in format 3, since its record lacks the added columns. */
+/* The table kv. In format 2 `value` is the last column, so that reading the others does not touch
+ * its overflow pages. That stays true for such a row in format 3, since its record lacks the added
+ * columns. */
 #define KV_SQL_TABLE(guard, more)                                                                  \
     "CREATE TABLE kv(key BLOB PRIMARY KEY NOT NULL" guard ", version INTEGER NOT NULL, "           \
     "timestamp INTEGER NOT NULL, value BLOB NOT NULL" more ") WITHOUT ROWID;\n"
-/* SQLite refuses to open a table whose collation it does not know, and never applies one to a BLOB. */
+/* A collation that keeps other programs from opening a table. SQLite refuses to open a table whose
+ * collation it does not know, and never applies one to a BLOB. */
 #define GUARD " COLLATE " SQ_PRIVATE_COLLATION
 #define SESSIONS_TABLE                                                                             \
     "CREATE TABLE sessions(client TEXT PRIMARY KEY NOT NULL, seq INTEGER NOT NULL, "               \

@@ -275,9 +275,9 @@ struct kv_miss {
     struct cold_range range;
     uint64_t connection;
 };
-/* Between these two calls, the reader notices if a row or an event needs the disk. If it `yields`, it then only begins
- * that read and fails with ERR_IO. The second call returns whether that has happened, and the last such page. Both accept NULL
- * for `r`. */
+/* Between these two calls, the reader notices if a row or an event needs the disk. If `yields` is
+ * set, the reader then only begins that read, and fails with ERR_IO. The second call returns
+ * whether any read has needed the disk, and the last such page. Both accept NULL for `r`. */
 void kv_reader_watch(struct kv_reader *r, bool yields);
 bool kv_reader_unwatch(struct kv_reader *r, struct kv_miss *miss);
 /* Waits until the page has arrived, and returns false if it cannot be read. Any thread may call this while the reader is open. */
