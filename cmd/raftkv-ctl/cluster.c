@@ -187,7 +187,7 @@ static int await_leader(struct ctl *c, struct api_status *s)
         int code = client_status(c->client, "/status", CLIENT_LEADER, &c->reply, s, &err);
         if (code == 0 && s->leader[0])
             return EXIT_DONE;
-        client_turn(c->client);
+        client_rotate_endpoint(c->client);
         if ((code == 0 || (begun && client_is_outage(code, &c->reply))) && poll_wait(deadline_us))
             continue;
         if (code == 0)
@@ -233,7 +233,7 @@ static int settle_transfer(struct ctl *c, const char *old, const char *to, const
             return print_leader(c, &s);
         }
         if (code != 0 || !s.leader[0])
-            client_turn(c->client);
+            client_rotate_endpoint(c->client);
     } while (poll_wait(deadline_us));
     c->reply.outcome = OUTCOME_UNKNOWN;
     return ctl_failed(c, ERR_UNKNOWN, why, "transfer");

@@ -160,8 +160,8 @@ void terminal_print(struct slice bytes);
 /* ---- watch/handler.c ---- */
 
 void print_event(const struct ctl *c, const struct reply_event *e, bool initial);
-void print_event_json(const struct reply_event *e, const char *user,
-                      bool initial); /* `user` may be NULL */
+/* Prints an event as JSON. `user` may be NULL. */
+void print_event_json(const struct reply_event *e, const char *user, bool initial);
 
 /* ---- mirror_print.c ---- */
 

@@ -128,7 +128,7 @@ void delete_range_suggest(struct ctl *c, const char *key)
         return;
     snprintf(folder, sizeof(folder), "%s%s", key, has_slash ? "" : "/");
     const struct selection keys = {.name = slice_str(folder)};
-    if (selection_probe(c, &keys, 0, &(uint64_t){}, &any, &err) != 0 || !any)
+    if (selection_version_at(c, &keys, 0, &(uint64_t){}, &any, &err) != 0 || !any)
         return;
     fflush(stdout);
     ctl_note("delete: %s is a folder; to delete its keys, give --prefix", shown_key(folder, shown));

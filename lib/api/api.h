@@ -211,9 +211,10 @@ struct api_request {
     struct api_caller caller;
     bool redirect; /* name the leader instead of forwarding the request to it */
     bool timings;  /* report the duration of each stage */
-    /* A value may have API_ETCD_BYTES whatever --max-value-size says, and a TTL may be as long as
+    /* The call came through etcd's API, so etcd's rules apply. For example, a value may have
+     * API_ETCD_BYTES whatever --max-value-size says, and a TTL may be as long as
      * LEASE_TTL_CEILING_MS. */
-    bool etcd_limits;
+    bool via_etcd;
     struct api_session session;
     struct api_read_options read;
     struct api_segment segment;

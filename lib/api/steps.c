@@ -11,7 +11,7 @@ enum { WHERE_BYTES = 32 };
 
 struct builder {
     uint64_t value_bytes_max;
-    bool etcd_limits;
+    bool via_etcd;
     struct buf *out; /* NULL: the steps are only checked */
     struct api_error *error;
     bool named; /* the client wrote the steps itself, so errors name them */
@@ -54,7 +54,7 @@ static const char *flaw_of(const struct builder *b, const struct txn_step *step)
     bool has_key = step->kind != TXN_NOTHING && step->kind < TXN_NESTED;
     if (has_key && step->key.len == 0)
         return "the key is empty";
-    if (b->etcd_limits) /* there, an id that no lease can have is merely not found */
+    if (b->via_etcd) /* there, an id that no lease can have is merely not found */
         return nullptr;
     if (step->kind == TXN_GRANT && step->lease > INT64_MAX)
         return "the id of a lease must be positive";
@@ -276,10 +276,8 @@ static int add_request(struct builder *b, const struct api_request *q)
 int api_steps_build(const struct api_request *q, uint64_t value_bytes_max, struct buf *steps,
                     struct api_error *e)
 {
-    struct builder b = {.value_bytes_max = value_bytes_max,
-                        .etcd_limits = q->etcd_limits,
-                        .out = steps,
-                        .error = e};
+    struct builder b = {
+        .value_bytes_max = value_bytes_max, .via_etcd = q->via_etcd, .out = steps, .error = e};
     struct err err;
     buf_init(steps, TXN_BYTES_MAX);
     int code = add_fences(&b, q);
@@ -292,8 +290,7 @@ int api_steps_build(const struct api_request *q, uint64_t value_bytes_max, struc
 int api_steps_check(const struct api_request *q, struct slice steps, uint64_t value_bytes_max,
                     struct api_error *e)
 {
-    struct builder b = {
-        .value_bytes_max = value_bytes_max, .etcd_limits = q->etcd_limits, .error = e};
+    struct builder b = {.value_bytes_max = value_bytes_max, .via_etcd = q->via_etcd, .error = e};
     struct txn_step step;
     struct err err;
     int code = 0;

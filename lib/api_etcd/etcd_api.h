@@ -41,8 +41,8 @@ bool etcd_api_calls(const struct etcd_api *api, size_t *at, struct server_etcd_c
 
 /* Stops accepting connections, and ends all streams and waits. Other calls are still answered. */
 void etcd_api_quiesce(struct etcd_api *api);
-/* Call this in each turn of the loop. It quiesces the port once the node has been removed. */
-void etcd_api_turn(struct etcd_api *api);
+/* Call this in each iteration of the loop. It quiesces the port once the node has been removed. */
+void etcd_api_iterate(struct etcd_api *api);
 /* Lets in the gRPC connections of `ports`. Until then they wait, so that clients prefer other members. */
 void etcd_api_open(struct etcd_api *api);
 bool etcd_api_answering(const struct etcd_api *api); /* responses remain to be sent */

@@ -301,7 +301,7 @@ void etcd_call_init(struct api_call *call, struct etcd_exchange *x, enum api_op 
                                                            : loop_now_us(x->api->loop),
                                       .timeout_ms = timeout_ms,
                                       .caller = x->caller,
-                                      .etcd_limits = true},
+                                      .via_etcd = true},
                           .responder = responder};
 }
 

@@ -20,7 +20,7 @@ enum {
 /* At most one of the fields is set. */
 struct route {
     const struct etcd_method *method;
-    const struct probe *probe;
+    const struct health_probe *probe;
     bool native; /* lib/api_http serves it */
 };
 
@@ -48,7 +48,7 @@ static struct route route_of(const struct etcd_api *api, const struct http_reque
         return (struct route){.native = data && http_agent_is_ours(r)};
     if (is_of_gateway(r->path, &rest))
         return (struct route){.method = data ? etcd_method_at(rest) : nullptr};
-    const struct probe *probe = probe_at(r);
+    const struct health_probe *probe = health_probe_at(r);
     if (port && data && (!probe || (probe->also_native && http_agent_is_ours(r))))
         return (struct route){.native = true};
     return (struct route){.probe = probe};
@@ -176,7 +176,7 @@ static bool from_stranger(void *self, const struct http_request *head)
     return server_stranger(api->server, &visitor, gateway_proof(head, &(struct gateway_proof){{}}));
 }
 
-static bool is_probe(void *api, const struct http_request *head)
+static bool is_health_probe(void *api, const struct http_request *head)
 {
     return route_of(api, head).probe != nullptr;
 }
@@ -255,7 +255,7 @@ void etcd_gateway_callbacks(struct etcd_api *api, struct http_server_options *op
 {
     options->body_max = body_max;
     options->stranger = from_stranger;
-    options->probe = options->ports ? is_probe : nullptr;
+    options->probe = options->ports ? is_health_probe : nullptr;
     options->vital = is_vital;
     options->handle = handle;
     options->refusal = listener_refuses;

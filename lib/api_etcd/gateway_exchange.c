@@ -228,7 +228,7 @@ static void reply_in_steps(struct gateway_exchange *g, struct buf *response)
         .message = m, .bulk = &m->fields[ETCD_RANGE_KVS - 1], .rest = slice_of(g->large.data, len)};
     buf_init(&g->steps.others, len);
     buf_init(&g->json, GATEWAY_RESPONSE_BYTES);
-    /* Growing would copy it in one turn. Pages that stay unused cost nothing. */
+    /* Growing would copy it in one loop iteration. Pages that stay unused cost nothing. */
     buf_reserve(&g->json, len < GATEWAY_RESPONSE_BYTES / 4 ? 4 * len : GATEWAY_RESPONSE_BYTES);
     g->timer = loop_timer_new(api->loop, take_step, g);
     loop_timer_at(g->timer, 0);

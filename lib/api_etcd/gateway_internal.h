@@ -2,7 +2,7 @@
  * etcd's JSON gateway, which serves the same methods as gRPC over HTTP/1.1.
  *
  *   gateway.c           finds the route of a request and checks its headers
- *   probes.c            the routes for monitoring
+ *   health_probes.c     the routes for monitoring
  *   gateway_upgrade.c   credentials, and the handshake of a WebSocket
  *   gateway_exchange.c  the transport of an exchange, in a body or over a WebSocket
  *   gateway_error.c     the forms of errors
@@ -18,22 +18,23 @@ enum {
     GATEWAY_VALUES_MAX = 100000,      /* twice what the largest Txn needs */
     GATEWAY_MESSAGE_BYTES = 64 << 10, /* from a WebSocket; its requests have at most two keys */
     GATEWAY_RESPONSE_BYTES = 1 << 30, /* of JSON for one message */
-    /* A larger response to Range is translated over several turns of the loop, this much in each, so
+    /* A larger response to Range is translated over several iterations of the loop, this much in each, so
      * that it does not delay heartbeats. */
     GATEWAY_STEP_BYTES = 1 << 20,
     GATEWAY_TRANSLATING_BYTES = 256 << 20, /* of all such responses, unless there is only one */
 };
 
-/* ---- probes.c ---- */
+/* ---- health_probes.c ---- */
 
-struct probe {
+struct health_probe {
     const char *path;
     unsigned access;
     bool also_native; /* RaftKV's own API has this path too, with another answer */
     void (*serve)(struct etcd_api *api, struct http_request *r);
 };
 
-const struct probe *probe_at(const struct http_request *r); /* NULL if the path has none */
+const struct health_probe *health_probe_at(
+    const struct http_request *r); /* NULL if the path has none */
 
 /* ---- gateway_exchange.c ---- */
 

@@ -101,7 +101,7 @@ void etcd_api_quiesce(struct etcd_api *api)
 
 /* etcd's Go client sends a share of its calls to every endpoint that accepts connections, and does
  * not repeat a write that was refused. It avoids a removed etcd only because that process exits. */
-void etcd_api_turn(struct etcd_api *api)
+void etcd_api_iterate(struct etcd_api *api)
 {
     struct server_identity self;
     server_identity(api->server, &self);

@@ -225,10 +225,10 @@ static void send_series(struct etcd_watcher *w)
 static const struct buf *shared_header(struct etcd_watches *all, kv_version revision)
 {
     struct etcd_watch_header *h = &all->headers[revision % ETCD_WATCH_HEADERS];
-    uint64_t turn_us = loop_now_us(all->api->loop);
-    if (h->revision != revision || h->turn_us != turn_us) {
+    uint64_t iteration_us = loop_now_us(all->api->loop);
+    if (h->revision != revision || h->iteration_us != iteration_us) {
         h->revision = revision;
-        h->turn_us = turn_us;
+        h->iteration_us = iteration_us;
         buf_clear(&h->bytes);
         ASSERT(etcd_header(all->api, revision, &h->bytes) == 0);
     }

@@ -85,10 +85,10 @@ struct etcd_stream {
     uint64_t queued_us;            /* since when there are any */
 };
 
-/* An encoded ResponseHeader, which all watches share during one turn of the loop. */
+/* An encoded ResponseHeader, which all watches share during one iteration of the loop. */
 struct etcd_watch_header {
     kv_version revision;
-    uint64_t turn_us;
+    uint64_t iteration_us;
     struct buf bytes;
 };
 

@@ -56,7 +56,7 @@ static void put_texts(struct json_writer *w, const char *field, const struct pro
     json_end(w);
 }
 
-/* The same for their causes. */
+/* Writes a field with the causes of the problems of one kind. */
 static void put_causes(struct json_writer *w, const char *field, const struct problems *p,
                        enum problem_kind kind)
 {

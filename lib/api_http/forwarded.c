@@ -37,7 +37,7 @@ int decode_command(struct http_exchange *x, struct slice, struct err *err)
         q->command.counted_as = API_LEASE_RENEW;
     int code = query_parse(x->http->query, p, C_COUNT, err);
     code = code ? code : decode_common(q, p, err);
-    code = code ? code : query_flag(&p[C_ETCD_LIMITS], &q->etcd_limits, err);
+    code = code ? code : query_flag(&p[C_ETCD_LIMITS], &q->via_etcd, err);
     query_release(p, C_COUNT);
     return code ? code : decode_write_headers(x, err);
 }

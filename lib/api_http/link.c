@@ -202,7 +202,7 @@ static void put_target(const struct server_attempt *attempt, const struct operat
         return;
     buf_printf(url, "?timeout=%ums%s%s%s", attempt->leader_timeout_ms, q->timings ? "&timings" : "",
                !for_keys && !is_for_mirror(q) && q->change.force ? "&force" : "",
-               q->op == API_COMMAND && q->etcd_limits ? "&etcd_limits" : "");
+               q->op == API_COMMAND && q->via_etcd ? "&etcd_limits" : "");
     if (q->op == API_UPGRADE)
         buf_printf(url, "&format=%" PRIu64, q->change.format);
 }

@@ -112,8 +112,8 @@ static bool from_peer(void *api, const struct http_request *head)
     return has_peer_path(head) && let_in(api, head, nullptr);
 }
 
-/* A probe is a read that asks about this node alone. */
-static bool is_probe(void *api, const struct http_request *head)
+/* A health probe is a read that asks about this node alone. */
+static bool is_health_probe(void *api, const struct http_request *head)
 {
     const struct router_entry *e = entry_of(api, head);
     return e && (e->route.access & API_BEFORE_CLUSTER) && !http_request_writes(head) &&
@@ -499,7 +499,7 @@ struct http_api *http_api_new(struct loop *loop, struct server *server,
 void http_api_callbacks(struct http_api *api, struct http_server_options *options)
 {
     options->member = from_peer;
-    options->probe = is_probe;
+    options->probe = is_health_probe;
     options->stranger = from_stranger;
     options->vital = is_vital;
     options->body_max = body_max;

@@ -21,7 +21,8 @@ struct archive_options {
     uint64_t patience_ms;
     unsigned fetchers;      /* the requests that archive_prefetch makes at once */
     bool accepts_disproved; /* an inventory does not count a disproved log as damaged */
-    bool skips_expired;     /* it has only a limited number of the log objects before a border */
+    bool
+        skips_expired; /* it has only a limited number of the log objects before a retention border */
     void (*progress)(void *self, const char *what, uint64_t done, uint64_t total);
     void (*note)(void *self, const char *text); /* something that is no failure */
 };

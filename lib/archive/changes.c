@@ -105,7 +105,7 @@ static int list_entry(void *lister, struct state *state, const struct entry *e,
 }
 
 /* Returns the end of the last object that may have an entry up to a time. */
-static raft_index last_wanted(const struct window *w, uint64_t to)
+static raft_index last_wanted(const struct recovery_window *w, uint64_t to)
 {
     raft_index last = 0;
     for (const struct object *o = w->logs.at; o < w->logs.at + w->logs.count; o++)
@@ -114,13 +114,13 @@ static raft_index last_wanted(const struct window *w, uint64_t to)
     return last;
 }
 
-bool archive_changes_overlap(const struct window *w, const struct changes_request *request)
+bool archive_changes_overlap(const struct recovery_window *w, const struct changes_request *request)
 {
     return last_wanted(w, request->to) >= w->bases.at->index &&
            !precedes(w->last_version + (w->last - w->versioned), w->until_ms + 1, request->from);
 }
 
-int archive_changes_visit(struct archive *a, const struct line *l, const struct window *w,
+int archive_changes_visit(struct archive *a, const struct line *l, const struct recovery_window *w,
                           const struct changes_request *request, struct err *err)
 {
     struct lister lister = {.request = request, .users = auth_new(), .err = err};

@@ -19,10 +19,11 @@ struct changes_request {
     void *self;
 };
 
-/* Returns whether the window has a log within the request's bounds. */
-bool archive_changes_overlap(const struct window *w, const struct changes_request *request);
-/* Visits the changes after the window's first base, in order. Errors are the visitor's, and as in archive_read. */
-int archive_changes_visit(struct archive *a, const struct line *l, const struct window *w,
+/* Returns whether the recovery window has a log within the request's bounds. */
+bool archive_changes_overlap(const struct recovery_window *w,
+                             const struct changes_request *request);
+/* Visits the changes after the recovery window's first base, in order. Errors are the visitor's, and as in archive_read. */
+int archive_changes_visit(struct archive *a, const struct line *l, const struct recovery_window *w,
                           const struct changes_request *request, struct err *err);
 
 #endif

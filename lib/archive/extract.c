@@ -124,7 +124,7 @@ static int build_from(struct archive *a, struct extracted *s, struct object *bas
 /* Returns the latest usable base before `base` from which the log leads to `base`, or NULL. */
 static struct object *substitute_for(const struct line *l, struct object *base)
 {
-    for (const struct window *w = l->windows; w < l->windows + l->window_count; w++) {
+    for (const struct recovery_window *w = l->windows; w < l->windows + l->window_count; w++) {
         if (base <= w->bases.at || base >= w->bases.at + w->bases.count)
             continue;
         for (struct object *o = base; o-- > w->bases.at;)

@@ -28,15 +28,15 @@ struct object *extract_base(const struct extracted *s)
 
 /* ---- one line ---- */
 
-static bool begins_after(const struct window *w, uint64_t at)
+static bool begins_after(const struct recovery_window *w, uint64_t at)
 {
     const struct object *base = w->bases.at;
     return at > 0 &&
            (history_point_is_time(at) ? w->from_ms > history_point_ms(at) : base->version > at);
 }
 
-/* Returns the last window that does not begin after the point, or NULL. */
-static const struct window *window_before(const struct line *l, uint64_t at)
+/* Returns the last recovery window that does not begin after the point, or NULL. */
+static const struct recovery_window *window_before(const struct line *l, uint64_t at)
 {
     for (size_t i = l->window_count; i-- > 0;)
         if (!begins_after(&l->windows[i], at))
@@ -44,7 +44,7 @@ static const struct window *window_before(const struct line *l, uint64_t at)
     return nullptr;
 }
 
-static struct extracted end_of(struct line *l, const struct window *w)
+static struct extracted end_of(struct line *l, const struct recovery_window *w)
 {
     const bool timed = w->until_ms > w->bases.at->latest_ms; /* a base's own time is only a bound */
     return (struct extracted){.line = l, .index = w->last, .time_ms = timed ? w->until_ms : 0};
@@ -101,7 +101,7 @@ static int refuse_cuts(struct archive *a, struct line *l, const struct time_cuts
 /* Adds the line's state at the point, if it has one. */
 static int choose_in(struct extraction *x, struct line *l, uint64_t at, struct err *err)
 {
-    const struct window *w = window_before(l, at);
+    const struct recovery_window *w = window_before(l, at);
     struct time_cuts cuts;
     if (at == 0) {
         if (w && w->last == l->last && !is_continued(&x->inventory, l))
@@ -126,7 +126,8 @@ static bool has_lost(const struct inventory *v, const struct line *l, uint64_t a
 {
     bool reaches = false;
     if (l->damage.code == 0 || l->bases.count == 0 ||
-        begins_after(&(struct window){.bases = l->bases, .from_ms = l->bases.at->latest_ms}, at))
+        begins_after(
+            &(struct recovery_window){.bases = l->bases, .from_ms = l->bases.at->latest_ms}, at))
         return false;
     if (at == 0)
         return !is_continued(v, l);
@@ -139,7 +140,7 @@ static bool has_lost(const struct inventory *v, const struct line *l, uint64_t a
 
 static int refuse_lost(const struct line *l, uint64_t at, struct err *err)
 {
-    const struct window *w = window_before(l, at);
+    const struct recovery_window *w = window_before(l, at);
     char point[POINT_BYTES];
     if (!w)
         return err_copy(err, l->damage.code, &l->damage);
@@ -171,11 +172,11 @@ static bool is_after_fork(const struct inventory *v, const struct line *l, uint6
 
 static int refuse_absent(const struct inventory *v, uint64_t at, struct err *err)
 {
-    const struct window *before = nullptr, *after = nullptr;
+    const struct recovery_window *before = nullptr, *after = nullptr;
     char asked[HISTORY_POINT_TEXT_BYTES], end[POINT_BYTES], start[POINT_BYTES];
     const char *noun = history_point_is_version(at) ? "version " : "";
     for (const struct line *l = v->lines; l < v->lines + v->line_count; l++) {
-        for (const struct window *w = l->windows; w < l->windows + l->window_count; w++) {
+        for (const struct recovery_window *w = l->windows; w < l->windows + l->window_count; w++) {
             if (!begins_after(w, at))
                 before = !before || w->until_ms > before->until_ms ? w : before;
             else if (!after || w->bases.at->latest_ms < after->bases.at->latest_ms)
@@ -247,7 +248,7 @@ int extract_refuse_regression(struct extraction *x, uint64_t at, struct err *err
     char point[POINT_BYTES];
     for (size_t i = 0; i < x->inventory.line_count; i++) {
         const struct line *l = &x->inventory.lines[i];
-        const struct window *w = window_before(l, at);
+        const struct recovery_window *w = window_before(l, at);
         if (w && !lines_share_branch(l, s->line) && w->last_version > s->version &&
             !may_be_former_shard(l, s))
             return err_set(err, ERR_USAGE,
@@ -272,7 +273,7 @@ static void choose_earlier(struct extraction *x, uint64_t at)
 {
     for (size_t i = x->inventory.line_count; i-- > 0;) {
         struct line *l = &x->inventory.lines[i];
-        const struct window *w = window_before(l, at);
+        const struct recovery_window *w = window_before(l, at);
         for (size_t k = 0; k < x->count; k++)
             w = lines_share_branch(x->states[k].line, l) ? nullptr : w;
         if (w && !(x->skips_replaced && is_replaced(&x->inventory, l)))

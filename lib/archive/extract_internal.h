@@ -15,7 +15,7 @@ int extract_refuse_several(struct extraction *x, struct err *err);
 /* Returns ERR_USAGE if the one state that was built for a time has a lower version than another branch had before. It is
  * then that of an emptied or deposed cluster. */
 int extract_refuse_regression(struct extraction *x, uint64_t at, struct err *err);
-/* Returns the base from which the state is to be built, or NULL if no window has it. */
+/* Returns the base from which the state is to be built, or NULL if no recovery window has it. */
 struct object *extract_base(const struct extracted *s);
 
 /* Builds the state, in place of an earlier one. A `time_ms` of 0 becomes that of the last command. */

@@ -6,7 +6,7 @@
 #include "lib/base/check.h"
 #include "lib/base/history_point.h"
 
-/* The retention adds one to the id of a border, and the acceptance of a loss raises it to the next multiple of this. */
+/* The retention adds one to the id of a retention border, and the acceptance of a loss raises it to the next multiple of this. */
 enum { BORDER_IDS_PER_ACCEPTANCE = 1 << 24 };
 
 static uint64_t acceptances(uint64_t border_id)
@@ -127,7 +127,7 @@ static bool has_unexplained_loss(const struct inventory *v)
     return false;
 }
 
-/* A listing may have passed the former border just before a retention began. */
+/* A listing may have passed the former retention border just before a retention began. */
 int faults_read_inventory(struct inventory *v, struct archive *a, const struct digest *cluster,
                           const struct archive_keys *keys, struct err *err)
 {
@@ -139,7 +139,7 @@ int faults_read_inventory(struct inventory *v, struct archive *a, const struct d
     return code;
 }
 
-/* ---- the border ---- */
+/* ---- the retention border ---- */
 
 struct object border_at(const struct object *base)
 {
@@ -181,7 +181,7 @@ uint64_t border_count_days(const struct inventory *v, const struct object *borde
     return days;
 }
 
-/* Only 0.4.0, which recorded no terms, deletes objects without a border. Any later line therefore still counts. */
+/* Only 0.4.0, which recorded no terms, deletes objects without a retention border. Any later line therefore still counts. */
 static const struct line *first_promised_line(const struct inventory *v, struct branch b)
 {
     for (const struct line *l = v->lines; l < v->lines + v->line_count; l++)
@@ -204,7 +204,7 @@ static struct object assume_border(const struct inventory *v, struct branch b)
     return border;
 }
 
-/* Two archivers may write borders for one base at once. The one that has fewer days is about to delete the others. */
+/* Two archivers may write retention borders for one base at once. The one that has fewer days is about to delete the others. */
 static bool supersedes(const struct object *o, const struct object *border)
 {
     if (precedes(o, border) || precedes(border, o))
@@ -226,16 +226,16 @@ struct object branch_border(const struct inventory *v, struct branch b, const st
 
 /* ---- the judgement ---- */
 
-static const struct window *last_window(const struct line *l)
+static const struct recovery_window *last_window(const struct line *l)
 {
     return l && l->window_count > 0 ? &l->windows[l->window_count - 1] : nullptr;
 }
 
 /* A line may have ended before it got a base. */
-static const struct window *window_before_line(const struct inventory *v, struct branch b,
-                                               const struct object *border)
+static const struct recovery_window *window_before_line(const struct inventory *v, struct branch b,
+                                                        const struct object *border)
 {
-    const struct window *w = nullptr;
+    const struct recovery_window *w = nullptr;
     for (const struct line *l = v->lines; l < v->lines + v->line_count; l++)
         if (l->number >= border->line && l->number < b.line && l->window_count > 0 &&
             object_is_in_branch(l->bases.at, b.cluster, b.line))
@@ -284,8 +284,8 @@ static int judge_period(const struct inventory *v, struct branch b, const struct
                         struct err *err)
 {
     const struct line *l = inventory_line(v, b.cluster, b.line);
-    const struct window *w = last_window(l);
-    const struct window *before = window_before_line(v, b, border);
+    const struct recovery_window *w = last_window(l);
+    const struct recovery_window *before = window_before_line(v, b, border);
     char from[HISTORY_POINT_TEXT_BYTES], to[HISTORY_POINT_TEXT_BYTES] = "the next base";
     if (w && w->last == l->last && !precedes(border, w->bases.at))
         return 0;
@@ -361,7 +361,7 @@ bool line_is_current(const struct inventory *v, const struct line *l)
 bool branch_next_border(const struct inventory *v, struct branch b, struct object *border)
 {
     const struct line *l = inventory_line(v, b.cluster, b.line);
-    const struct window *w = last_window(l);
+    const struct recovery_window *w = last_window(l);
     const uint64_t id = (acceptances(border->id) + 1) * BORDER_IDS_PER_ACCEPTANCE;
     for (size_t i = 0; w && i < w->bases.count; i++) {
         struct object next = border_at(&w->bases.at[i]);
@@ -374,7 +374,7 @@ bool branch_next_border(const struct inventory *v, struct branch b, struct objec
     }
     if (!l || l->forks.count == 0)
         return false;
-    /* A line with a fork gets no further base, so its border moves to its end. */
+    /* A line with a fork gets no further base, so its retention border moves to its end. */
     const raft_index index = border_follows_fork(border, l) ? border->index : l->forks.at->index;
     const uint64_t latest_ms = border->latest_ms > l->latest_ms ? border->latest_ms : l->latest_ms;
     *border = border_at(&(struct object){

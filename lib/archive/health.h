@@ -1,7 +1,7 @@
 /*
  * Judges from a listing whether a branch can restore what it promises.
  *
- * The promised period begins with a base, which a record called the border names, and ends with the last line. The retention moves
+ * The promised period begins with a base, which a record called the retention border names, and ends with the last line. The retention moves
  * the border before it deletes anything, so whatever is missing after the border was lost. The border also counts the earlier days
  * of which a base is kept. No clock is needed.
  */
@@ -35,32 +35,32 @@ int faults_record_fork(struct archive *a, const struct inventory *v, const struc
 void faults_mark(struct inventory *v,
                  const struct archive_keys *keys); /* the second step of faults_read_inventory */
 
-/* Returns the branch's border, or `known` if that is later. Without either, as in an archive of 0.4.0, the border is where the log of
+/* Returns the branch's retention border, or `known` if that is later. Without either, as in an archive of 0.4.0, the border is where the log of
  * the last line begins, and has the id 0. Its index is 0 if there is no base either. */
 struct object branch_border(const struct inventory *v, struct branch b, const struct object *known);
 struct object border_at(const struct object *base);
 /* Returns whether a base or a log object belongs to the promised period. */
 bool object_is_retained(const struct object *o, const struct object *border);
-/* Counts the days of the bases before the border: those that are usable, or else those that `kept` selects among the objects. */
+/* Counts the days of the bases before the retention border: those that are usable, or else those that `kept` selects among the objects. */
 uint64_t border_count_days(const struct inventory *v, const struct object *border,
                            const bool *kept);
 
-/* Returns 0 if all is well, ERR_NOT_FOUND if there has been no base yet, ERR_COMPACTED for a gap, and otherwise an error as in
+/* Returns 0 if all is well, ERR_NOT_FOUND if there has been no base yet, ERR_COMPACTED for an archive gap, and otherwise an error as in
  * archive_read. */
 int branch_judge(const struct inventory *v, struct branch b, const struct object *border,
                  struct err *err);
 /* Returns branch_judge's result for the branch that ends with this line, or 0 for any other line. */
 int line_judge(const struct inventory *v, const struct line *l, struct err *err);
-/* Returns whether all damage that is known of the line lies before its branch's stored border. */
+/* Returns whether all damage that is known of the line lies before its branch's stored retention border. */
 bool line_damage_is_past(const struct inventory *v, const struct line *l);
-/* Returns the first entry that was uploaded after the border had passed it, or 0. The retention has deleted the objects with which it
+/* Returns the first entry that was uploaded after the retention border had passed it, or 0. The retention has deleted the objects with which it
  * could be compared. An object that spans the border counts only if it has the entry `fork`. */
 raft_index line_first_late_entry(const struct inventory *v, const struct line *l, raft_index fork);
 /* Returns whether the line should still grow: its archiver has not left it, and no other one has begun since its end. */
 bool line_is_current(const struct inventory *v, const struct line *l);
-/* Returns whether the border has passed the line's fork, so that the line promises nothing. */
+/* Returns whether the retention border has passed the line's fork, so that the line promises nothing. */
 bool border_follows_fork(const struct object *border, const struct line *l);
-/* Finds the earliest border with which the branch is healthy. Returns false if its last state cannot be restored, although it
+/* Finds the earliest retention border with which the branch is healthy. Returns false if its last state cannot be restored, although it
  * could get another base. */
 bool branch_next_border(const struct inventory *v, struct branch b, struct object *border);
 

@@ -14,10 +14,10 @@
 
 enum { EXPIRED_OBJECTS_MAX = 50000 };
 
-/* ---- windows ---- */
+/* ---- recovery windows ---- */
 
-/* Adds the log objects from `*next` on that continue the window. */
-static void add_logs(const struct line *l, struct window *w, size_t *next)
+/* Adds the log objects from `*next` on that continue the recovery window. */
+static void add_logs(const struct line *l, struct recovery_window *w, size_t *next)
 {
     w->versioned = w->last;
     w->logs.at = l->logs.at + *next;
@@ -40,12 +40,12 @@ static void add_logs(const struct line *l, struct window *w, size_t *next)
     }
 }
 
-/* A base that is dated before an earlier window was taken while a clock was behind. It stands only for the next time that is right. */
-static void date_window(struct line *l, struct window *w)
+/* A base that is dated before an earlier recovery window was taken while a clock was behind. It stands only for the next time that is right. */
+static void date_window(struct line *l, struct recovery_window *w)
 {
-    const struct window *end = l->windows + l->window_count;
+    const struct recovery_window *end = l->windows + l->window_count;
     uint64_t passed_ms = 0;
-    for (const struct window *before = l->windows; before < w; before++)
+    for (const struct recovery_window *before = l->windows; before < w; before++)
         passed_ms =
             before->until_ms <= end[-1].until_ms ? MAX(passed_ms, before->until_ms) : passed_ms;
     w->from_ms = w->bases.at->latest_ms;
@@ -59,7 +59,7 @@ static void date_window(struct line *l, struct window *w)
 
 static void find_windows(struct line *l)
 {
-    struct window *w = nullptr;
+    struct recovery_window *w = nullptr;
     size_t next_log = 0;
     l->window_count = 0;
     for (struct object *base = l->bases.at; base < l->bases.at + l->bases.count; base++) {
@@ -67,10 +67,10 @@ static void find_windows(struct line *l)
             w->bases.count++;
         } else if (!base->unusable) {
             w = &l->windows[l->window_count++];
-            *w = (struct window){.bases = {base, 1},
-                                 .last = base->index,
-                                 .last_version = base->version,
-                                 .until_ms = base->latest_ms};
+            *w = (struct recovery_window){.bases = {base, 1},
+                                          .last = base->index,
+                                          .last_version = base->version,
+                                          .until_ms = base->latest_ms};
             add_logs(l, w, &next_log);
         }
     }
@@ -78,7 +78,7 @@ static void find_windows(struct line *l)
         date_window(l, &l->windows[i]);
 }
 
-struct object *window_base(const struct window *w, raft_index index, kv_version version)
+struct object *window_base(const struct recovery_window *w, raft_index index, kv_version version)
 {
     for (size_t i = w->bases.count; i-- > 0;) {
         struct object *base = &w->bases.at[i];
@@ -270,7 +270,7 @@ static struct object *add_line(struct inventory *v, struct object *first)
 
 /* ---- the listing ---- */
 
-/* A bucket that forbids deletes grows for ever. S3 lists a line's borders before its log. */
+/* A bucket that forbids deletes grows for ever. S3 lists a line's retention borders before its log. */
 static bool is_skipped(struct inventory *v, const struct object *o)
 {
     if (o->kind == OBJECT_BORDER && (!in_one_line(o, &v->border) || o->index > v->border.index))

@@ -1,4 +1,4 @@
-/* What an archive holds according to its listing: its lines, and the windows that can be restored from each. */
+/* What an archive holds according to its listing: its lines, and the recovery windows that can be restored from each. */
 #ifndef RAFTKV_ARCHIVE_INVENTORY_H
 #define RAFTKV_ARCHIVE_INVENTORY_H
 
@@ -13,8 +13,8 @@ struct object_list {
 };
 
 /* A base, and the log that follows it without a break. */
-struct window {
-    struct object_list bases; /* the first one is usable, and begins the window */
+struct recovery_window {
+    struct object_list bases; /* the first one is usable, and begins the recovery window */
     struct object_list logs;
     raft_index last;
     kv_version last_version;    /* the last one that the names show */
@@ -27,12 +27,12 @@ struct line {
     uint64_t number;
     char name[LINE_NAME_BYTES]; /* CLUSTER/NUMBER */
     struct object_list bases, parts, logs, terms, borders, faults, ends, forks;
-    bool forked;            /* its cluster has a later branch */
-    struct window *windows; /* along the log */
+    bool forked;                     /* its cluster has a later branch */
+    struct recovery_window *windows; /* along the log */
     size_t window_count;
     raft_index last;    /* of all its bases and log objects, usable or not */
     uint64_t latest_ms; /* likewise */
-    size_t unusable;    /* the number of such objects when the windows were found */
+    size_t unusable;    /* the number of such objects when the recovery windows were found */
     struct err damage;  /* the first that is known; its code is 0 if there is none */
 };
 
@@ -72,14 +72,14 @@ bool object_is_in_branch(const struct object *o, struct digest cluster, uint64_t
 
 /* Makes the log between this base and the one before it unusable. */
 void line_disprove(struct line *l, const struct object *base);
-/* If further objects have become unusable, records `why`, finds the windows again, and returns true. */
+/* If further objects have become unusable, records `why`, finds the recovery windows again, and returns true. */
 bool line_drop_unusable(struct line *l, const struct err *why);
 bool lines_share_branch(const struct line *a, const struct line *b);
 struct object *line_last_base(const struct line *l); /* usable or not; NULL if it has none */
 /* Returns the object that a fault names, or NULL. */
 struct object *line_find_faulty(const struct line *l, const struct object *fault);
 struct object *line_find_part(const struct line *l, const struct object *base, uint64_t number);
-/* Returns the window's last usable base that exceeds neither limit, or NULL. */
-struct object *window_base(const struct window *w, raft_index index, kv_version version);
+/* Returns the recovery window's last usable base that exceeds neither limit, or NULL. */
+struct object *window_base(const struct recovery_window *w, raft_index index, kv_version version);
 
 #endif

@@ -110,7 +110,7 @@ static int keep_longest_log(struct archive *a, struct line *l, struct err *err)
 /* A base does not show which of the two clusters it is of. */
 static void drop_replaceable_bases(struct line *l)
 {
-    for (const struct window *w = l->windows; w < l->windows + l->window_count; w++)
+    for (const struct recovery_window *w = l->windows; w < l->windows + l->window_count; w++)
         for (struct object *base = w->bases.at + 1; base < w->bases.at + w->bases.count; base++)
             if (base->index >= l->forks.at->index)
                 base->unusable = FLAW_DISPROVED;

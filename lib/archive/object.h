@@ -11,7 +11,7 @@
  *   CLUSTER/LINE/border-INDEX-LATEST-ID-DAYS.KEY      the promised period begins with this base (health.h)
  *   CLUSTER/LINE/fault-INDEX-ID-KIND.KEY              the object of kind KIND whose name has the hash ID could not be read
  *   CLUSTER/LINE/end-INDEX-LATEST.KEY                 the archiver has left the cluster on purpose when the line ended there
- *   CLUSTER/LINE/fork-INDEX-ID.KEY                    two clusters wrote the entry INDEX; the border had the id ID at that time
+ *   CLUSTER/LINE/fork-INDEX-ID.KEY                    two clusters wrote the entry INDEX; the retention border had the id ID at that time
  *   settings/settings-INDEX-ID-KEEP-DAYS.KEY          the archive's id and retention (settings.h); INDEX counts the changes
  *
  * CLUSTER has 32 hexadecimal digits, and KEY has 8. The other fields are decimal, and INDEX is padded to 16 digits.

@@ -146,7 +146,7 @@ static void keep_line(struct planner *p, const struct line *l, const struct date
 {
     const struct retention *policy = &p->request->policy;
     const bool is_last = l->number >= p->request->branch.line;
-    /* While the period begins in a gap after this line, the border stays in it, and so must its base. */
+    /* While the period begins in an archive gap after this line, the retention border stays in it, and so must its base. */
     if (is_last || end->time_ms + policy->keep_ms > p->now_ms ||
         MIN(l->latest_ms, end->time_ms) + MAX(policy->keep_ms, policy->keep_daily * DAY_MS) >
             p->now_ms)

@@ -82,7 +82,7 @@ static int pass_object(struct search *s, struct archive *a, struct object *o, st
     return 0;
 }
 
-static int search_window(struct archive *a, const struct window *w, uint64_t time_ms,
+static int search_window(struct archive *a, const struct recovery_window *w, uint64_t time_ms,
                          struct time_cuts *cuts, struct closest_cut *closest, struct err *err)
 {
     const size_t earlier_cuts = cuts->count;

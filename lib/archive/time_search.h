@@ -6,7 +6,7 @@
 
 enum { TIME_CUTS_MAX = 8 };
 
-/* There are several if a leader's clock has passed the time more than once, other than in a jump. There are none if no window has
+/* There are several if a leader's clock has passed the time more than once, other than in a jump. There are none if no recovery window has
  * the time. */
 struct time_cuts {
     size_t count;

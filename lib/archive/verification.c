@@ -127,7 +127,7 @@ static int require_shards(const struct verifier *v, struct rebuild *r, struct er
     return code;
 }
 
-static int replay_window(struct verifier *v, const struct window *w, struct err *err)
+static int replay_window(struct verifier *v, const struct recovery_window *w, struct err *err)
 {
     struct rebuild r = {.archive = v->archive, .line = v->line};
     struct base_manifest manifest;

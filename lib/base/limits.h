@@ -87,7 +87,7 @@ enum {
     LIMIT_HTTP_BODY_STEP_BYTES = 64 << 10,
     LIMIT_HTTP_MEMBER_STEP_BYTES = 2 << 20, /* the same on a member's connection */
     /* members' bodies handled in one loop iteration; further large ones wait for the next */
-    LIMIT_HTTP_TURN_BYTES = 256 << 10,
+    LIMIT_HTTP_ITERATION_BYTES = 256 << 10,
     /* the requests that one server holds for clients; members have the same amount again */
     LIMIT_HTTP_BODIES_BYTES = 256 << 20,
     LIMIT_HTTP_REPLIES_BYTES = 256 << 20, /* large replies that clients have not read yet */

@@ -549,7 +549,7 @@ static void run_timer(struct channel *c)
     curl_multi_socket_action(c->multi, CURL_SOCKET_TIMEOUT, 0, &running);
 }
 
-void channel_turn(struct channel *c, uint64_t until_us)
+void channel_iterate(struct channel *c, uint64_t until_us)
 {
     struct epoll_event events[EVENTS];
     run_timer(c);

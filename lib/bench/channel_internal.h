@@ -61,7 +61,7 @@ struct channel_options {
     /* The cluster id to send with each request; copied. None is sent if this is NULL or empty. */
     const char *cluster;
     const char *authorization; /* a whole header, or NULL or empty for none; borrowed */
-    channel_done *done;        /* called from channel_turn for every finished request */
+    channel_done *done;        /* called from channel_iterate for every finished request */
 };
 
 int channel_new(const struct channel_options *options, struct channel **out, struct err *err);
@@ -78,6 +78,6 @@ void channel_send(struct channel_call *call, const struct channel_request *reque
 unsigned channel_pending(const struct channel *c);
 /* Sends pending requests, waits for events until `until_us` at the latest (CLOCK_BOOTTIME; 0
  * does not wait), and calls `done` for the finished requests. */
-void channel_turn(struct channel *c, uint64_t until_us);
+void channel_iterate(struct channel *c, uint64_t until_us);
 
 #endif

@@ -74,7 +74,7 @@ void compare_json(FILE *out, const struct compare *c);
 /* Prints the member "points" of one series. */
 struct json_writer;
 void compare_json_points(struct json_writer *w, const struct compare *c, unsigned series);
-/* `text` is the text report, with which the page ends. */
+/* Prints an HTML page, which ends with the text report `text`. */
 void compare_html(FILE *out, const struct compare *c, const char *title, const char *text);
 
 #endif

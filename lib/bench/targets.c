@@ -107,7 +107,7 @@ static int ask_etcd(struct targets *t, struct client *c, const struct keys *keys
     take_endpoints(t, c);
     buf_init(&key, LIMIT_KEY_BYTES);
     keys_text(keys, 0, &key);
-    int code = client_etcd_probe_key(c, slice_of(key.data, key.len), &cluster, err);
+    int code = client_etcd_ping_key(c, slice_of(key.data, key.len), &cluster, err);
     buf_release(&key);
     const char *header = client_etcd_authorization(c);
     snprintf(t->authorization, sizeof(t->authorization), "%s", header ? header : "");

@@ -108,7 +108,7 @@ int watchers_start(struct worker *w, unsigned count, struct err *err)
         request.node = p->targets->list[targets_first(p->targets, number)].url;
         channel_send(channel_stream_new(w->channel, watcher, on_bytes, on_end), &request);
         while (!watcher->begun && !watcher->ended && clock_now_us() < until_us)
-            channel_turn(w->channel, clock_now_us() + LOOK_US);
+            channel_iterate(w->channel, clock_now_us() + LOOK_US);
         if (!watcher->begun && !watcher->ended)
             err_set(&failure, ERR_UNREACHABLE, "%s: a watch did not begin in time", request.node);
         watcher->failure = nullptr;
@@ -132,10 +132,10 @@ void watchers_finish(struct worker *w)
     if (w->watcher_count == 0)
         return;
     while (atomic_load(&p->threads_writing) > 0 && !atomic_load(&p->stop))
-        channel_turn(w->channel, clock_now_us() + LOOK_US);
+        channel_iterate(w->channel, clock_now_us() + LOOK_US);
     uint64_t until_us = clock_now_us() + (uint64_t)p->options->timeout_ms * 1000;
     while (!atomic_load(&p->stop) && events_are_due(w) && clock_now_us() < until_us)
-        channel_turn(w->channel, clock_now_us() + LOOK_US);
+        channel_iterate(w->channel, clock_now_us() + LOOK_US);
     for (unsigned i = 0; i < w->watcher_count && !atomic_load(&p->stop); i++) {
         const struct bench_watcher *watcher = &w->watchers[i];
         struct bench_stats_end end = {.op = BENCH_WATCH,

@@ -273,7 +273,7 @@ static void run_load(struct worker *w)
         begin_all(w);
         if (w->due_us == UINT64_MAX && w->again_count == 0 && channel_pending(w->channel) == 0)
             break;
-        channel_turn(w->channel, wait_until(w, clock_now_us()));
+        channel_iterate(w->channel, wait_until(w, clock_now_us()));
     }
 }
 

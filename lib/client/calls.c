@@ -340,7 +340,7 @@ int client_status(struct client *c, const char *path, enum client_wanted wanted,
         struct api_status told;
         struct err why;
         client_reply_init(&next);
-        client_turn(c);
+        client_rotate_endpoint(c);
         answered = ask_status(c, path, &next, &told, &why) == 0;
         asked += next.sends;
         if (answered && (told.member_count > 0 || status->member_count == 0)) {

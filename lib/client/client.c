@@ -137,18 +137,18 @@ const char *client_cluster(const struct client *c)
     return c->cluster_leads ? c->cluster : "";
 }
 
-static void turn(struct client *c)
+static void rotate(struct client *c)
 {
     wire_pass_over(c->wire, &c->endpoints[c->at].name);
     c->at = (c->at + 1) % c->endpoint_count;
 }
 
 /* A node without a leader may be left over from an old cluster, so its cluster id is forgotten. */
-void client_turn(struct client *c)
+void client_rotate_endpoint(struct client *c)
 {
     if (!c->cluster_leads)
         c->cluster[0] = '\0';
-    turn(c);
+    rotate(c);
 }
 
 void client_set_timeout(struct client *c, uint32_t timeout_ms)
@@ -486,7 +486,7 @@ static bool turn_to_next(struct retry *t)
         wire_pass_over(c->wire, &retry_endpoint(t)->name);
         t->owner->at = (t->owner->at + 1) % t->owner->endpoint_count;
     } else {
-        turn(c);
+        rotate(c);
     }
     /* Within a round, the next node is tried without a pause, even if this one was overloaded. */
     if (retry_reroute(t) || ++t->turns % nodes != 0)

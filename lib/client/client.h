@@ -146,7 +146,7 @@ const char *client_cluster(const struct client *c);
 /* Makes the next call start at the next endpoint, for a caller that wants another node's answer.
  * If no node that knows a leader has answered yet, the client also forgets the cluster id, so
  * the next endpoint may belong to another cluster. */
-void client_turn(struct client *c);
+void client_rotate_endpoint(struct client *c);
 void client_set_timeout(struct client *c, uint32_t timeout_ms);
 void client_set_stop(struct client *c, bool (*stop)(void *argument), void *argument);
 

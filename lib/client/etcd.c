@@ -231,12 +231,12 @@ int client_etcd_call(struct client *c, enum etcd_rpc method, bool writes, struct
     return client_call(c, &call, reply, err);
 }
 
-int client_etcd_probe(struct client *c, uint64_t *cluster, struct err *err)
+int client_etcd_ping(struct client *c, uint64_t *cluster, struct err *err)
 {
-    return client_etcd_probe_key(c, slice_str("health"), cluster, err);
+    return client_etcd_ping_key(c, slice_str("health"), cluster, err);
 }
 
-int client_etcd_probe_key(struct client *c, struct slice key, uint64_t *cluster, struct err *err)
+int client_etcd_ping_key(struct client *c, struct slice key, uint64_t *cluster, struct err *err)
 {
     const struct etcd_range_request q = {.key = key, .count_only = true};
     struct etcd_response_header header = {.cluster_id = 0};

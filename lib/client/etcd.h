@@ -11,9 +11,9 @@
 int client_etcd_call(struct client *c, enum etcd_rpc method, bool writes, struct slice message,
                      struct client_reply *reply, struct err *err);
 /* Reads a key, to see that the cluster serves requests, and returns the cluster's id. */
-int client_etcd_probe(struct client *c, uint64_t *cluster, struct err *err);
+int client_etcd_ping(struct client *c, uint64_t *cluster, struct err *err);
 /* The same with a key of the caller's choice, for a user who may not read every key. */
-int client_etcd_probe_key(struct client *c, struct slice key, uint64_t *cluster, struct err *err);
+int client_etcd_ping_key(struct client *c, struct slice key, uint64_t *cluster, struct err *err);
 /* Returns the header "token: ..." that the client sends at present, or NULL. With a password, the first
  * call of the client obtains it. */
 const char *client_etcd_authorization(const struct client *c);

@@ -392,7 +392,7 @@ static void leave_stream(struct client_watch *w)
     w->stream = 0;
     w->c->cluster_leads = w->c->cluster[0] != '\0'; /* the position belongs to this cluster */
     w->c->logged_in = false; /* etcd tells a watch with an expired token that it lacks the right */
-    client_turn(w->c);
+    client_rotate_endpoint(w->c);
 }
 
 /* Returns ERR_TIMEOUT only if the stream has not been silent for too long. */

@@ -1,5 +1,5 @@
 /*
- * The header in which a probe and its reply carry their sender's row of the timings:
+ * The header in which a link probe and its reply carry their sender's row of the timings:
  *
  *   CLUSTER ID SYNC PAUSE LAG RESTS SEND_RATE APPEND TESTED_RATE [PEER STATE ROUND_TRIP]...[;processor RATE LONGEST_PAUSE SPARE]
  *

@@ -125,7 +125,7 @@ static void ask(void *self, const struct discovery_question *asked)
     struct member *me = self;
     struct question *q = mem_alloc(sizeof(*q));
     *q = (struct question){.member = me, .asked = *asked};
-    /* The reply to a claim waits for up to two probes in the other direction. */
+    /* The reply to a claim waits for up to two address probes in the other direction. */
     const uint32_t delay_ms =
         (asked->request ? 1 : 3) * peer_transport_delay_ms(me->transport, asked->to);
     if (asked->request)
@@ -296,8 +296,8 @@ void addresses_poll(struct member *me, uint64_t now_us)
     peer_urls_poll(me);
 }
 
-void addresses_turn(struct member *me, uint64_t now_us)
+void addresses_iterate(struct member *me, uint64_t now_us)
 {
     if (is_active(me))
-        discovery_turn(&me->discovery, now_us);
+        discovery_iterate(&me->discovery, now_us);
 }

@@ -82,9 +82,9 @@ static void tell_followers(struct member *me)
     peer_transport_troubles(me->transport, text);
 }
 
-void availability_turn(struct member *me, uint64_t now_us)
+void availability_iterate(struct member *me, uint64_t now_us)
 {
-    if (health_turn(&me->availability->health, now_us))
+    if (health_iterate(&me->availability->health, now_us))
         tell_followers(me);
 }
 

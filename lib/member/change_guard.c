@@ -2,7 +2,7 @@
  * Heartbeats do not show that a member can take part in a change: it may have died since the
  * last one, a new leader has not heard from any member yet, and a member whose disk hangs still
  * answers them. The leader therefore holds the request, appends an entry without effect (the
- * probe), and counts only the members that store it.
+ * membership probe), and counts only the members that store it.
  *
  *     submitted --> held --a majority of the old and of the new voters has the probe--> applied
  *                    '--too many voters are known to be down, or the wait times out----> refused
@@ -21,7 +21,7 @@
 #include "lib/base/mem.h"
 
 enum {
-    GUARD_PATIENCE = 2,     /* election timeouts that a member has for storing the probe */
+    GUARD_PATIENCE = 2, /* election timeouts that a member has for storing the membership probe */
     GUARD_NAMES_BYTES = 256 /* limit on the names in a refusal, so that its advice fits */
 };
 
@@ -110,7 +110,7 @@ static void survey_voters(const struct member *me, const struct held_change *h, 
         if (votes ? !(named && change->kind == RAFT_REMOVE) : named && change->kind == RAFT_PROMOTE)
             add_voter(after, views[i].id, standing);
     }
-    /* A member with a nearly full disk stores the probe but no client's write. If too many disks
+    /* A member with a nearly full disk stores the membership probe but no client's write. If too many disks
      * are full already, the change may be the remedy. Full disks therefore count only if the
      * change itself would leave no majority with space. */
     if (!majority_has_space(me, before))
@@ -175,7 +175,7 @@ static void refuse_for(struct member *me, const struct held_change *h, const str
     refuse(h, why.text);
 }
 
-/* The probe is a command that expires a session. It changes nothing unless that session has
+/* The membership probe is a command that expires a session. It changes nothing unless that session has
  * expired, and members of every release can read it. The replica may decline it for now; any
  * later entry also serves as the probe. */
 static void append_probe(struct member *me, uint64_t now_us)
@@ -268,7 +268,7 @@ void change_guard_submit(struct member *me, const struct change_order *order)
         me->held_changes = mem_dup(&h, sizeof(h));
 }
 
-void change_guard_turn(struct member *me, uint64_t now_us)
+void change_guard_iterate(struct member *me, uint64_t now_us)
 {
     struct held_change **link = &me->held_changes;
     while (*link) {

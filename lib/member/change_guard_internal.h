@@ -25,8 +25,8 @@ struct change_order {
 /* Calls order->apply, at once or in a later loop iteration, or else answers the request with the
  * reason for the refusal. The order is copied. */
 void change_guard_submit(struct member *me, const struct change_order *order);
-/* Decides the waiting orders. Called once in each loop iteration, before replica_turn(). */
-void change_guard_turn(struct member *me, uint64_t now_us);
+/* Decides the waiting orders. Called once in each loop iteration, before replica_iterate(). */
+void change_guard_iterate(struct member *me, uint64_t now_us);
 /* Refuses the orders that are still waiting when the node stops. */
 void change_guard_stop(struct member *me);
 

@@ -34,7 +34,7 @@ static void wait_for(struct member *me, struct waiter what)
     struct waiter *w = mem_dup(&what, sizeof(what));
     w->next = me->waiters;
     me->waiters = w;
-    changes_turn(me, clock_now_us());
+    changes_iterate(me, clock_now_us());
 }
 
 /* The replacement may have been a learner already, so its presence is not enough: the committed
@@ -99,7 +99,7 @@ static const char *hopeless(const struct member *me, struct waiter *w, enum outc
     return "no other member took over leadership within an election timeout";
 }
 
-void changes_turn(struct member *me, uint64_t now_us)
+void changes_iterate(struct member *me, uint64_t now_us)
 {
     struct waiter **link = &me->waiters;
     while (*link) {

@@ -31,8 +31,9 @@ struct copies {
     struct members_file *file;
     struct copy_table table;
     struct caller caller;
-    raft_term
-        vote_term; /* of the latest request for its vote; a vote on the disk may be the original's */
+    /* The term of the latest request for this node's vote. The vote on the disk is no proof of such
+     * a request, because the original may have cast it. */
+    raft_term vote_term;
     bool stopped;
     bool moved;        /* the file does not have this node's address yet */
     bool doubts;       /* nothing shows yet that this directory is the member's */
@@ -340,7 +341,7 @@ static void ask(struct copies *c, const char *url)
 }
 
 /* Sends a hello to the other members, and to this node's original or former address. A held node
- * answers no probe, so not even a member of release 0.5.0 moves to it. */
+ * answers no address probe, so not even a member of release 0.5.0 moves to it. */
 static void ask_members(struct copies *c)
 {
     const struct membership *m = stored_membership(&c->member->stored);

@@ -182,7 +182,7 @@ static const char *obstacle(struct member *me, const struct defragment_call *c, 
     return nullptr;
 }
 
-void defragment_turn(struct member *me, uint64_t now_us)
+void defragment_iterate(struct member *me, uint64_t now_us)
 {
     if (!me->snapshots || replica_installing(me->replica))
         return;

@@ -5,7 +5,7 @@
  *
  * The time and the last index are noted when the request arrives. The read index then proves that no other leader had
  * committed anything by that time. Entries come from the log cache, or in small reads from the disk thread, which puts
- * writes first. All steps are taken in log_reads_turn(), because the replica cannot be called from its callbacks.
+ * writes first. All steps are taken in log_reads_iterate(), because the replica cannot be called from its callbacks.
  */
 #include "lib/member/log_reads.h"
 
@@ -200,7 +200,7 @@ static void finish(struct page_read *r)
         read_free(r);
 }
 
-void log_reads_turn(struct member *me, uint64_t now_us)
+void log_reads_iterate(struct member *me, uint64_t now_us)
 {
     for (struct page_read **at = &me->page_reads, *r; (r = *at) != nullptr;) {
         if (advance(r, now_us)) {

@@ -133,28 +133,28 @@ static void note_commit(struct member *me)
     me->commit_noted = commit;
 }
 
-bool member_turn(struct member *me, uint64_t now_us)
+bool member_iterate(struct member *me, uint64_t now_us)
 {
     if (!member_has_replica(me) || member_paused(me))
         return false;
-    space_turn(me, now_us);
+    space_iterate(me, now_us);
     note_progress(me, now_us);
-    upgrade_turn(me, now_us);
-    change_guard_turn(me, now_us);
-    replica_turn(me->replica, now_us, clock_wall_ms());
+    upgrade_iterate(me, now_us);
+    change_guard_iterate(me, now_us);
+    replica_iterate(me->replica, now_us, clock_wall_ms());
     note_commit(me);
-    heal_turn(me);
-    tls_names_turn(me);
-    changes_turn(me, now_us);
-    log_reads_turn(me, now_us);
-    peer_errors_turn(me);
-    timings_turn(me->timings, now_us);
-    availability_turn(me, now_us);
-    addresses_turn(me, now_us);
+    heal_iterate(me);
+    tls_names_iterate(me);
+    changes_iterate(me, now_us);
+    log_reads_iterate(me, now_us);
+    peer_errors_iterate(me);
+    timings_iterate(me->timings, now_us);
+    availability_iterate(me, now_us);
+    addresses_iterate(me, now_us);
     return true;
 }
 
-void member_turn_end(struct member *me)
+void member_end_iteration(struct member *me)
 {
     if (!member_paused(me))
         member_wake(me);

@@ -143,10 +143,10 @@ int member_start(struct member *me, struct err *err);
 void member_run(struct member *me);
 
 /* The owner calls these at the end of each loop iteration, so that the iteration's requests
- * share one proposal, one round of reads and one wake-up of each thread. member_turn() returns
+ * share one proposal, one round of reads and one wake-up of each thread. member_iterate() returns
  * false, and does nothing, while there is no replica or an injected fault pauses it. */
-bool member_turn(struct member *me, uint64_t now_us);
-void member_turn_end(struct member *me);
+bool member_iterate(struct member *me, uint64_t now_us);
+void member_end_iteration(struct member *me);
 
 /* Refuses new writes, and transfers leadership if this member is the leader. */
 void member_shutdown(struct member *me);

@@ -18,7 +18,7 @@
  *   zones.c          the members' zones, and setting the preferred one
  *   tls_names.c      the names that members' certificates must have
  *   availability.c   reporting members that are down or impaired
- *   timings*.c       the timings of all members: probes, and the reports on what is slow
+ *   timings*.c       the timings of all members: link probes, and the reports on what is slow
  *   peer_errors.c    rejected appends, rolled-back disks and foreign clusters
  *   status.c         the status of the cluster and of this node
  *   health.c         admission, readiness and health
@@ -37,7 +37,7 @@
  *   etcd/            what only raftkv-etcd does
  *
  * A "hello" is a GET /raft/hello, which a node answers with its name, member id, cluster id and
- * list of members. Functions named *_turn are called once in each loop iteration, and those
+ * list of members. Functions named *_iterate are called once in each loop iteration, and those
  * named *_poll once a second.
  *
  * Everything runs on the event loop's thread, except for the work on the ballast file and the
@@ -177,7 +177,7 @@ void member_peer_delivering(void *member, raft_id peer, uint64_t age_us);
 
 /* ---- changes.c ---- */
 /* Answers the changes and transfers that have completed, failed or timed out. */
-void changes_turn(struct member *me, uint64_t now_us);
+void changes_iterate(struct member *me, uint64_t now_us);
 void changes_stop(struct member *me); /* answers the requests that are still waiting */
 
 /* ---- tls_required.c ---- */
@@ -198,9 +198,9 @@ uint64_t upgrade_known_format(const struct http_result *hello);
 /* Refuses a node whose answer to a hello shows that it could not read this cluster's log. */
 int upgrade_judge_newcomer(const struct member *me, const struct http_result *hello,
                            const char *url, struct err *err);
-bool upgrade_awaited(const struct member *me);         /* the member is gated */
-const char *upgrade_describe(const struct member *me); /* why the member is gated */
-void upgrade_turn(struct member *me, uint64_t now_us); /* before replica_turn() */
+bool upgrade_awaited(const struct member *me);            /* the member is gated */
+const char *upgrade_describe(const struct member *me);    /* why the member is gated */
+void upgrade_iterate(struct member *me, uint64_t now_us); /* before replica_iterate() */
 /* Takes the replica's answer, and returns true, if the request is the upgrade's. */
 bool upgrade_answered(struct member *me, struct replica_request *r, const struct replica_answer *a);
 
@@ -240,7 +240,7 @@ void peer_errors_own(struct member *me, int cause, const char *why);
 /* Logs that a member of another cluster has contacted this node, or has answered at the address
  * of one of this cluster's members. */
 void peer_errors_stranger(struct member *me, raft_id id, const char *what);
-void peer_errors_turn(struct member *me); /* logs whether this node's disk was rolled back */
+void peer_errors_iterate(struct member *me); /* logs whether this node's disk was rolled back */
 /* Adds each persistent refusal. Returns true if a member accepts no writes or has
  * lost acknowledged entries, or if another cluster has recently contacted this node. */
 bool peer_errors_describe(const struct member *me, struct problems *problems);
@@ -253,7 +253,7 @@ void availability_note_reply(struct member *me); /* another member has replied t
 void availability_start(struct member *me);      /* called as soon as there is a replica */
 void availability_poll(struct member *me,
                        uint64_t now_us); /* also called before each health report */
-void availability_turn(struct member *me, uint64_t now_us);
+void availability_iterate(struct member *me, uint64_t now_us);
 #define MEMBER_REPAIRING "this node is repairing its files"
 /* Reports whether a member's latest answer was a refusal because of a repair. */
 void availability_note_repair(struct member *me, raft_id id, bool repairing);
@@ -359,7 +359,7 @@ bool addresses_leader_missed(const struct member *me);
 /* Called when a new membership takes effect. */
 void addresses_membership(struct member *me, const struct membership *m);
 void addresses_poll(struct member *me, uint64_t now_us);
-void addresses_turn(struct member *me, uint64_t now_us);
+void addresses_iterate(struct member *me, uint64_t now_us);
 void addresses_greet_members(struct member *me); /* sends each member a hello now */
 void addresses_state(struct member *me);         /* called when the leader may have changed */
 /* Handles a hello in which a member announces its address. Returns true if this function answers
@@ -452,7 +452,7 @@ void space_poll(struct member *me, uint64_t now_us); /* measures the free space 
 /* Polls after many rows, or long keys. It must be called before the replica learns that the entries
  * are applied, because the replica then stops charging for them. */
 void space_applied(struct member *me, const struct machine_apply *a, uint64_t now_us);
-void space_turn(struct member *me, uint64_t now_us); /* polls after every few MiB of writes */
+void space_iterate(struct member *me, uint64_t now_us); /* polls after every few MiB of writes */
 /* Polls before a tick of the replica if raft.db is out of space, so that the
  * replica does not mistake a full disk for a hung one. */
 void space_tick(struct member *me, uint64_t now_us);

@@ -283,7 +283,7 @@ void peer_errors_stranger(struct member *me, raft_id id, const char *what)
     log_warn("other cluster", "what=%s", log_quote(what, quoted, sizeof(quoted)));
 }
 
-void peer_errors_turn(struct member *me)
+void peer_errors_iterate(struct member *me)
 {
     raft_index lost_up_to = raft_lost_index(replica_raft(me->replica));
     if (lost_up_to == me->peer_errors->older_here)

@@ -297,7 +297,7 @@ bool exports_running(const struct snapshots *s);
 void exports_drop(struct snapshots *s, int code, const char *why); /* ends all calls */
 
 /* defragment.c */
-void defragment_turn(struct member *me, uint64_t now_us);
+void defragment_iterate(struct member *me, uint64_t now_us);
 void defragment_restart(struct snapshots *s); /* another state has been installed */
 void defragment_drop(struct snapshots *s, int code, const char *why); /* ends all calls */
 /* Returns the index up to which the log should keep no tail, or 0. */

@@ -455,9 +455,9 @@ void member_found_space(struct member *me)
     me->space->due_us = 0;
 }
 
-void space_turn(struct member *me, uint64_t now_us)
+void space_iterate(struct member *me, uint64_t now_us)
 {
-    defragment_turn(me, now_us);
+    defragment_iterate(me, now_us);
     if (replica_written(me->replica) - me->space->polled >= SPACE_POLL_BYTES) {
         me->space->busy_until_us = now_us + 2 * (uint64_t)SPACE_WAIT_US;
         space_poll(me, now_us);

@@ -434,7 +434,8 @@ static int take_log_error(struct member *me, struct err *err)
     return heal_take_log_error(me, err);
 }
 
-/* If this succeeds without a state machine, the run only gives up its log (MEMBER_LOG_LOST). */
+/* Opens the data directory, the log and the state. If this succeeds without a state machine, the
+ * run only gives up its log (MEMBER_LOG_LOST). */
 static int open_stores(struct member *me, struct log_store_state *s, struct err *err)
 {
     bool log_is_older = false;

@@ -1,7 +1,7 @@
 /*
  * Measures this member's row of the timings, and exchanges rows with the other members.
  *
- * A probe is a hello that carries its sender's row, and its reply has the receiver's.
+ * A link probe is a hello that carries its sender's row, and its reply has the receiver's.
  * The probes also keep a connection to each member open, so that an election needs no handshake.
  */
 #include "lib/member/timings.h"
@@ -38,7 +38,7 @@ enum {
 };
 
 struct probed_peer {
-    raft_id id; /* 0: the slot is free, unless a probe or a piece is in flight */
+    raft_id id; /* 0: the slot is free, unless a link probe or a piece is in flight */
     struct timings *timings;
     struct link_meter meter;
     bool in_flight, hastened;
@@ -220,7 +220,7 @@ static void schedule(struct timings *t)
     loop_timer_at(t->timer, due_us);
 }
 
-/* A probe that was lost behind other data is repeated as soon as that has gone. */
+/* A link probe that was lost behind other data is repeated as soon as that has gone. */
 static bool excuse_has_ended(struct timings *t, const struct probed_peer *p, uint64_t now_us)
 {
     return p->id != 0 && !p->in_flight && p->meter.excused &&
@@ -237,7 +237,7 @@ static bool take_row(struct probed_peer *p, const struct http_result *result, ui
     p->row.id = valid ? p->id : 0;
     if (valid)
         p->memory_limit = memory_limit_in(text);
-    /* The peer's own probe has crossed this one, so it is not known which row is newer. */
+    /* The peer's own link probe has crossed this one, so it is not known which row is newer. */
     p->hastened |= valid && p->heard_us >= p->sent_us && is_news(&before, &p->row);
     p->heard_us = now_us;
     return valid || !text;
@@ -251,19 +251,19 @@ static void probe_ended(void *peer, const struct http_result *result)
     p->in_flight = false;
     if (p->id == 0 || !is_active(t->member))
         return;
-    struct probe_result r = {.outcome = PROBE_REFUSED,
-                             .took_us = now_us - p->sent_us,
-                             .leads = raft_state(raft_of(t)) == RAFT_LEADER,
-                             .full = replica_link_is_full(t->member->replica, p->id, now_us)};
+    struct link_probe_result r = {.outcome = LINK_PROBE_REFUSED,
+                                  .took_us = now_us - p->sent_us,
+                                  .leads = raft_state(raft_of(t)) == RAFT_LEADER,
+                                  .full = replica_link_is_full(t->member->replica, p->id, now_us)};
     const struct member_address *address = member_address_of(t->member, p->id);
     const bool refused = result->code == 0 &&
                          (result->status == 401 || result->status == 403 || result->status == 503);
     if (address)
         peer_errors_tls(t->member, p->id, address->url, result);
     if (result->code == 0 && take_row(p, result, now_us) && !refused)
-        r.outcome = PROBE_ANSWERED;
+        r.outcome = LINK_PROBE_ANSWERED;
     else if (result->code != 0 && result->trouble == HTTP_SILENT)
-        r.outcome = PROBE_SILENT;
+        r.outcome = LINK_PROBE_SILENT;
     else if (result->trouble == HTTP_CLOSED)
         p->row.id = 0;
     link_meter_note(&p->meter, &r, now_us);
@@ -284,8 +284,8 @@ static void probe(struct timings *t, struct probed_peer *p, uint64_t now_us)
     p->hastened = false;
     p->meter.due_us = t->sample_due_us; /* in case it has no address yet */
     p->in_flight =
-        peer_transport_probe(t->member->transport, p->id,
-                             (struct http_header){PEER_TIMINGS_HEADER, text}, probe_ended, p);
+        peer_transport_probe_link(t->member->transport, p->id,
+                                  (struct http_header){PEER_TIMINGS_HEADER, text}, probe_ended, p);
 }
 
 bool timings_answer(struct timings *t, struct http_request *r)
@@ -438,7 +438,7 @@ static void work_due(void *timings)
     schedule(t);
 }
 
-void timings_turn(struct timings *t, uint64_t now_us)
+void timings_iterate(struct timings *t, uint64_t now_us)
 {
     struct replica *replica = t->member->replica;
     replica_probe_read(replica, now_us);

@@ -13,8 +13,8 @@ struct timings;
 struct timings *timings_new(struct member *me);
 void timings_free(struct timings *t);
 void timings_start(struct timings *t); /* called as soon as there is a replica */
-void timings_turn(struct timings *t, uint64_t now_us);
-/* Answers a hello if it is a probe, and returns whether it was one. */
+void timings_iterate(struct timings *t, uint64_t now_us);
+/* Answers a hello if it is a link probe, and returns whether it was one. */
 bool timings_answer(struct timings *t, struct http_request *r);
 /* Returns the lowest memory limit that a member has reported. Sets `*name` to that member's, or to NULL for this one. */
 uint64_t member_least_memory(const struct member *me, const char **name);

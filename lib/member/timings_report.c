@@ -195,7 +195,7 @@ bool timings_describe(const struct member *me, struct problems *problems)
 /* ---- the API ---- */
 
 /* Returns whether this node is paused, or isolated by an injected fault. Such a node need not wait
- * for its probes to fail, and its rows of the other members are out of date. */
+ * for its link probes to fail, and its rows of the other members are out of date. */
 static bool is_cut_off(const struct member *me)
 {
     return member_paused(me) || (me->faults && faults_have(me->faults, API_FAULT_ISOLATE));

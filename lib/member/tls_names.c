@@ -397,7 +397,7 @@ void tls_names_update(struct member *me, const struct membership *m)
     install(me, m);
 }
 
-void tls_names_turn(struct member *me)
+void tls_names_iterate(struct member *me)
 {
     struct tls_names *n = me->names;
     if (!me->options.tls)

@@ -9,7 +9,7 @@
 #define REMOVED_HOSTS_HEADER "RaftKV-Removed" /* in a hello that claims an address */
 
 struct tls_names *tls_names_new(struct member *me);
-void tls_names_turn(struct member *me);
+void tls_names_iterate(struct member *me);
 void tls_names_close(struct member *me); /* the member's done queue must be run afterwards */
 void tls_names_free(struct tls_names *n);
 

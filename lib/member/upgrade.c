@@ -28,7 +28,7 @@ struct format_gate {
     uint64_t due_us;   /* the earliest time for a leader's next attempt to switch */
     uint64_t asked_us; /* when a follower last sent its request */
     struct link_call request;
-    char why[600];        /* empty unless the leader has refused it */
+    char why[600];        /* empty unless the leader has refused the request */
     uint64_t format_said; /* the latest format that has been logged */
 };
 
@@ -353,7 +353,7 @@ static void ask_leader(struct member *me, const struct member_address *leader)
     link_send(member_link(me), &me->gate->request, &request, leader_answered, me);
 }
 
-void upgrade_turn(struct member *me, uint64_t now_us)
+void upgrade_iterate(struct member *me, uint64_t now_us)
 {
     const struct raft *raft = replica_raft(me->replica);
     struct format_gate *gate = me->gate;

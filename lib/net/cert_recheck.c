@@ -16,7 +16,7 @@ enum {
     REVIEW_US = 1000000,
     /* New authorities make each review verify a chain, and thousands of those would cause an
      * election. So reviews take this long at a time, and then pause at least as long. */
-    TURN_US = 5000,
+    ITERATION_US = 5000,
 };
 
 static void schedule(struct connection *c)
@@ -58,7 +58,7 @@ static void review(struct connection *c)
 void cert_recheck_due(void *threads)
 {
     struct io_threads *t = threads;
-    uint64_t now_us = loop_now_us(t->home.loop), end_us = clock_now_us() + TURN_US;
+    uint64_t now_us = loop_now_us(t->home.loop), end_us = clock_now_us() + ITERATION_US;
     struct connection *c;
     while ((c = TAILQ_FIRST(&t->reviewed)) != nullptr && c->review.due_us <= now_us &&
            clock_now_us() < end_us) {
@@ -66,7 +66,7 @@ void cert_recheck_due(void *threads)
         schedule(c);
         review(c);
     }
-    uint64_t rested_us = clock_now_us() + TURN_US;
+    uint64_t rested_us = clock_now_us() + ITERATION_US;
     if (c)
         loop_timer_at(t->recheck_timer,
                       c->review.due_us > rested_us ? c->review.due_us : rested_us);

@@ -21,8 +21,8 @@
 enum {
     /* Steps of handshakes in one loop iteration. Each can take a millisecond, and a flood of new
      * connections must not hold up the open ones. */
-    TURN_HANDSHAKES = 4,
-    TURN_RECORDS = 32,       /* TLS records in one read; each may carry as little as a byte */
+    ITERATION_HANDSHAKES = 4,
+    ITERATION_RECORDS = 32,  /* TLS records in one read; each may carry as little as a byte */
     REPORT_BYTES = 16 << 10, /* progress that is reported before all output is sent */
     WRITE_PIECES = 16,
     CLOSE_READS = 4,
@@ -240,7 +240,7 @@ static struct connection *take_handshake(struct io_loop *io)
 
 void socket_handshakes(struct io_loop *io)
 {
-    for (int i = 0; i < TURN_HANDSHAKES; i++) {
+    for (int i = 0; i < ITERATION_HANDSHAKES; i++) {
         struct connection *c = take_handshake(io);
         if (!c)
             return;
@@ -273,7 +273,7 @@ static ssize_t read_tls(struct connection *c, uint8_t *to, size_t size)
         s->buffered = n > 0                 ? holds_input(s)
                       : n == TRANSFER_LATER ? s->records.rekeyed && !s->full
                                             : len > 0;
-    } while (n > 0 && s->buffered && len < size && ++records < TURN_RECORDS);
+    } while (n > 0 && s->buffered && len < size && ++records < ITERATION_RECORDS);
     return len > 0 && n != TRANSFER_FAILED ? (ssize_t)len : n;
 }
 

@@ -8,7 +8,7 @@
 #include "lib/base/clock.h"
 
 enum {
-    DECODE_BUDGET_TURN_US = 5000,
+    DECODE_BUDGET_ITERATION_US = 5000,
     DECODE_BUDGET_FREE_BYTES = 2048, /* a smaller request does not wait */
 };
 
@@ -25,7 +25,7 @@ static inline bool decode_budget_allows(struct decode_budget *d, size_t bytes)
         return true;
     uint64_t now_us = clock_now_us();
     if (d->until_us == 0)
-        d->until_us = now_us + DECODE_BUDGET_TURN_US;
+        d->until_us = now_us + DECODE_BUDGET_ITERATION_US;
     return now_us < d->until_us;
 }
 

@@ -11,8 +11,8 @@
 #include "lib/net/connection_internal.h"
 
 /* The home loop handles this much in one iteration, so that it soon returns to the members. */
-enum { TURN_MESSAGES = 1024, TURN_BYTES = 2 << 20, TURN_US = 25000 };
-enum { UNDELIVERED_BYTES = 4 * TURN_BYTES };
+enum { ITERATION_MESSAGES = 1024, ITERATION_BYTES = 2 << 20, ITERATION_US = 25000 };
+enum { UNDELIVERED_BYTES = 4 * ITERATION_BYTES };
 
 /* ---- messages ---- */
 
@@ -80,19 +80,19 @@ bool io_may_read(struct io_loop *io)
         return atomic_load(&io->threads->undelivered) < UNDELIVERED_BYTES;
     uint64_t now_us = clock_now_us();
     if (io->input_until_us == 0)
-        io->input_until_us = now_us + TURN_US;
+        io->input_until_us = now_us + ITERATION_US;
     return now_us < io->input_until_us;
 }
 
-static void turn_begins(void *io_loop)
+static void iteration_begins(void *io_loop)
 {
     struct io_loop *io = io_loop;
     bool home = io == &io->threads->home;
     struct io_message *m;
     size_t bytes = 0;
     for (size_t count = 0; (m = STAILQ_FIRST(&io->received)) != nullptr; count++) {
-        if (home &&
-            (count == TURN_MESSAGES || bytes >= TURN_BYTES || (count > 0 && !io_may_read(io)))) {
+        if (home && (count == ITERATION_MESSAGES || bytes >= ITERATION_BYTES ||
+                     (count > 0 && !io_may_read(io)))) {
             loop_again(io->loop);
             break;
         }
@@ -106,7 +106,7 @@ static void turn_begins(void *io_loop)
     socket_handshakes(io);
 }
 
-static void turn_ends(void *io_loop)
+static void iteration_ends(void *io_loop)
 {
     struct io_loop *io = io_loop;
     struct io_threads *t = io->threads;
@@ -144,8 +144,8 @@ static int io_loop_init(struct io_loop *io, struct io_threads *t, struct loop *l
     io->postponed_timer = loop_timer_new(loop, socket_read_postponed, io);
     for (int lane = 0; lane < TLS_LANES; lane++)
         TAILQ_INIT(&io->handshakes[lane]);
-    loop_hook_add(loop, LOOP_FIRST, turn_begins, io);
-    loop_hook_add(loop, LOOP_SEND, turn_ends, io);
+    loop_hook_add(loop, LOOP_FIRST, iteration_begins, io);
+    loop_hook_add(loop, LOOP_SEND, iteration_ends, io);
     return 0;
 }
 
@@ -154,8 +154,8 @@ static void io_loop_release(struct io_loop *io)
     ASSERT(TAILQ_EMPTY(&io->due));
     for (int lane = 0; lane < TLS_LANES; lane++)
         ASSERT(TAILQ_EMPTY(&io->handshakes[lane]));
-    loop_hook_remove(io->loop, LOOP_FIRST, turn_begins, io);
-    loop_hook_remove(io->loop, LOOP_SEND, turn_ends, io);
+    loop_hook_remove(io->loop, LOOP_FIRST, iteration_begins, io);
+    loop_hook_remove(io->loop, LOOP_SEND, iteration_ends, io);
     loop_timer_free(io->postponed_timer);
     loop_poll_free(io->bell_poll);
     close(io->bell);
@@ -255,7 +255,7 @@ void io_threads_free(struct io_threads *t)
         struct io_message *stop = io_message_new(nullptr, IO_STOP, 0, 0);
         STAILQ_INSERT_TAIL(&t->others[i].commands, stop, link);
     }
-    turn_ends(&t->home);
+    iteration_ends(&t->home);
     for (unsigned i = 0; i < t->count; i++) {
         pthread_join(t->others[i].thread, nullptr);
         io_loop_release(&t->others[i]);
@@ -264,7 +264,7 @@ void io_threads_free(struct io_threads *t)
     /* The last reports free the connections, or bring them home to be closed here. */
     take_inbox(&t->home, POLL_READ);
     while (!STAILQ_EMPTY(&t->home.received))
-        turn_begins(&t->home);
+        iteration_begins(&t->home);
     socket_serve_due(&t->home);
     loop_timer_free(t->throttle_timer);
     loop_timer_free(t->recheck_timer);

@@ -325,9 +325,9 @@ void loop_hook_remove(struct loop *l, enum loop_stage stage, void (*fn)(void *),
     }
 }
 
-void loop_every_turn(struct loop *l, void (*fn)(void *), void *argument)
+void loop_every_iteration(struct loop *l, void (*fn)(void *), void *argument)
 {
-    loop_hook_add(l, LOOP_TURN, fn, argument);
+    loop_hook_add(l, LOOP_ITERATE, fn, argument);
 }
 
 void loop_again(struct loop *l)

@@ -41,7 +41,7 @@ void loop_wake_free(struct loop_wake *w);
 /* Adds a hook that runs at the end of every iteration, after all of its events were handled.
  * This is where the work that those events produced is dispatched. Up to eight hooks may be
  * added. */
-void loop_every_turn(struct loop *l, void (*fn)(void *), void *argument);
+void loop_every_iteration(struct loop *l, void (*fn)(void *), void *argument);
 
 /* Calls `fn` on the loop's thread when the signal arrives. Used for SIGTERM and SIGINT. */
 int loop_on_signal(struct loop *l, int signum, void (*fn)(void *, int), void *argument,

@@ -20,9 +20,9 @@ int loop_poll_events(const struct loop_poll *p);
 void loop_poll_free(struct loop_poll *p);
 
 /* A loop iteration ends with four stages of hooks. LOOP_FIRST delivers the results of I/O,
- * LOOP_TURN (loop_every_turn) dispatches the work that they produced, LOOP_LAST sends the resulting
+ * LOOP_ITERATE (loop_every_iteration) dispatches the work that they produced, LOOP_LAST sends the resulting
  * requests to other nodes, and LOOP_SEND the responses. */
-enum loop_stage { LOOP_FIRST, LOOP_TURN, LOOP_LAST, LOOP_SEND, LOOP_STAGES };
+enum loop_stage { LOOP_FIRST, LOOP_ITERATE, LOOP_LAST, LOOP_SEND, LOOP_STAGES };
 void loop_hook_add(struct loop *l, enum loop_stage stage, void (*fn)(void *), void *argument);
 void loop_hook_remove(struct loop *l, enum loop_stage stage, void (*fn)(void *), void *argument);
 

@@ -506,8 +506,8 @@ static bool call_peer(struct peer_transport *t, raft_id peer, const char *path,
     return true;
 }
 
-bool peer_transport_probe(struct peer_transport *t, raft_id peer, struct http_header header,
-                          http_done *done, void *argument)
+bool peer_transport_probe_link(struct peer_transport *t, raft_id peer, struct http_header header,
+                               http_done *done, void *argument)
 {
     const struct http_call call = {.method = HTTP_GET, .headers = &header, .header_count = 1};
     return call_peer(t, peer, hello_path, call, done, argument);

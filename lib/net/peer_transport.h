@@ -80,8 +80,8 @@ void peer_transport_address(struct peer_transport *t, raft_id peer, const char *
 void peer_transport_look_up(struct peer_transport *t);
 /* Sends a hello with this header over a connection for Raft's messages. Returns false, and never calls `done`, if the peer has no
  * address. Only one may be in flight to each peer. */
-bool peer_transport_probe(struct peer_transport *t, raft_id peer, struct http_header header,
-                          http_done *done, void *argument);
+bool peer_transport_probe_link(struct peer_transport *t, raft_id peer, struct http_header header,
+                               http_done *done, void *argument);
 /* The same for a piece of a rate test, which takes a connection for large appends. */
 bool peer_transport_test_rate(struct peer_transport *t, raft_id peer, size_t bytes, http_done *done,
                               void *argument);

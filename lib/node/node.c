@@ -219,23 +219,23 @@ static void follow_etcd(struct node *n)
     }
 }
 
-static void turn_ends(void *argument)
+static void iteration_ends(void *argument)
 {
     struct node *n = argument;
     uint64_t now_us = clock_now_us();
-    if (member_turn(n->member, now_us))
-        server_turn(n->server, now_us);
+    if (member_iterate(n->member, now_us))
+        server_iterate(n->server, now_us);
     if (n->options.etcd)
         follow_etcd(n);
     if (n->etcd)
-        etcd_api_turn(n->etcd);
+        etcd_api_iterate(n->etcd);
     if (member_stopping(n->member))
         stop_poll(n);
     io_threads_guard(n->threads, server_guarded(n->server));
     server_site(n->server)->socket_bytes = io_threads_sent(n->threads);
     watch_memory(n, now_us);
-    member_turn_end(n->member);
-    audit_file_turn(n->options.server.audit);
+    member_end_iteration(n->member);
+    audit_file_iterate(n->options.server.audit);
 }
 
 /* Returns whether the node may report that it has started. A node that is no member yet has nothing
@@ -374,7 +374,7 @@ static void assemble(struct node *n)
     http_api_mount(n->http, &routes);
     n->systemd_timer = loop_timer_new(n->loop, systemd_due, n);
     n->stop_timer = loop_timer_new(n->loop, stop_poll, n);
-    loop_every_turn(n->loop, turn_ends, n);
+    loop_every_iteration(n->loop, iteration_ends, n);
 }
 
 static int start_listeners(struct node *n, struct err *err)

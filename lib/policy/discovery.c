@@ -8,7 +8,8 @@
 
 enum {
     DISCOVERY_ASK_MS = 2000,
-    DISCOVERY_PROBE_MS = 900, /* two probes fit into the timeout of the hello that they verify */
+    DISCOVERY_PROBE_MS =
+        900, /* two address probes fit into the timeout of the hello that they verify */
     DISCOVERY_STRANGERS = 16, /* hellos in flight to URLs whose owner is not known */
     DISCOVERY_UNREACHED = 3,  /* consecutive failures after which a node counts as unreachable */
     DISCOVERY_REACHED_US = 5000000, /* interval of hellos to a member that can reach this leader */
@@ -264,7 +265,7 @@ static void ask_member(struct discovery *d, raft_id id)
         ask(d, id, discovery_address(d, id)->url);
 }
 
-/* A probe that appends have crowded out says nothing about an address. */
+/* An address probe that appends have crowded out says nothing about an address. */
 static bool is_conclusive(struct discovery *d, raft_id id, enum discovery_reach reach,
                           uint64_t now_us)
 {
@@ -384,7 +385,7 @@ static bool is_claimant(const struct discovery_question *q, const struct discove
            strcmp(h->url, q->claimed) == 0;
 }
 
-/* Handles the result of a probe that verifies a claim. Only a claimant that is still there after
+/* Handles the result of an address probe that verifies a claim. Only a claimant that is still there after
  * the owner has answered is a copy, and not a former run. A claimant that is told so knows that
  * itself. For a copy of release 0.5.0, the second probe proves it. */
 static void probe_answered(struct discovery *d, const struct discovery_question *q,
@@ -629,7 +630,7 @@ void discovery_offer(struct discovery *d, raft_id id, const char *url)
         ask_stranger(d, url);
 }
 
-void discovery_turn(struct discovery *d, uint64_t now_us)
+void discovery_iterate(struct discovery *d, uint64_t now_us)
 {
     if (d->poll_due) {
         d->poll_due = false;

@@ -74,12 +74,12 @@ struct discovery_question {
      * probe that verifies the claim of this request. */
     void *request;
 
-    /* The following fields are private, and used only by probes. */
+    /* The following fields are private, and used only by address probes. */
     char claimed[LIMIT_URL_BYTES + 1];
     struct incarnation claimant;
-    bool contested;     /* another node than the claimant has answered the first probe */
-    bool at_claimed;    /* this is the second probe, at the claimed address */
-    bool known_answers; /* the first probe, at the known address, succeeded */
+    bool contested;     /* another node than the claimant has answered the first address probe */
+    bool at_claimed;    /* this is the second address probe, at the claimed address */
+    bool known_answers; /* the first address probe, at the known address, succeeded */
 };
 
 /* Events for the log. Each comes with a member and a URL. */
@@ -148,7 +148,7 @@ struct discovery {
     uint64_t outsider_token;
     unsigned strangers_asked; /* hellos in flight to URLs whose owner is not known */
     bool addresses_due;       /* the leader may have an address to write into the log */
-    /* There is a new leader, so the next discovery_turn() polls at once. */
+    /* There is a new leader, so the next discovery_iterate() polls at once. */
     bool poll_due;
     raft_term reached_term; /* the term to which the members' reachability reports belong */
     unsigned leader_missed; /* consecutive claims of the leader that could not be verified */
@@ -165,10 +165,10 @@ void discovery_init(struct discovery *d, const struct discovery_options *options
  * names. */
 void discovery_membership(struct discovery *d, const struct membership *m);
 void discovery_state_changed(struct discovery *d);
-/* The owner calls discovery_poll() once a second and discovery_turn() once in each loop
+/* The owner calls discovery_poll() once a second and discovery_iterate() once in each loop
  * iteration, but not while the node is stopping. Both may change the replica. */
 void discovery_poll(struct discovery *d, uint64_t now_us);
-void discovery_turn(struct discovery *d, uint64_t now_us);
+void discovery_iterate(struct discovery *d, uint64_t now_us);
 /* Names one of several URLs that the member has been given. The owner repeats this for each of them after each
  * discovery_poll(). The member is then watched, and is looked for there while it is silent at its known address. */
 void discovery_offer(struct discovery *d, raft_id id, const char *url);

@@ -162,7 +162,7 @@ bool health_poll(struct health_view *h, uint64_t now_us)
 
 /* A change of the obstacle is published at once. It may last only milliseconds, and followers
  * would otherwise report it for a second. */
-bool health_turn(struct health_view *h, uint64_t now_us)
+bool health_iterate(struct health_view *h, uint64_t now_us)
 {
     return leads(h) && replica_obstacle(h->replica, now_us) != h->obstacle &&
            health_poll(h, now_us);

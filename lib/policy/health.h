@@ -31,9 +31,9 @@ void health_init(struct health_view *h, const struct replica *replica, raft_id i
 
 /* These two return true if this node is the leader and has recomputed the troubles; its
  * heartbeats must carry the new list from then on. The owner calls health_poll() once a second
- * and before health_judge(), and health_turn() once in each loop iteration. */
+ * and before health_judge(), and health_iterate() once in each loop iteration. */
 bool health_poll(struct health_view *h, uint64_t now_us);
-bool health_turn(struct health_view *h, uint64_t now_us);
+bool health_iterate(struct health_view *h, uint64_t now_us);
 /* Reports a heartbeat that the replica has accepted from this node's leader. `troubles` is NULL
  * if the heartbeat carries no list. */
 void health_told(struct health_view *h, const struct peer_troubles *troubles);

@@ -1,4 +1,4 @@
-/* The figures of a member's timings, and the pace of its probes; see timing_meter.h. */
+/* The figures of a member's timings, and the pace of its link probes; see timing_meter.h. */
 #include "lib/policy/timing_meter.h"
 
 #include <string.h>
@@ -77,8 +77,8 @@ uint64_t link_meter_shortest_us(const struct link_meter *m)
     return shortest_of_latest(m, LINK_SAMPLES);
 }
 
-/* These three return the pause before the next probe. */
-static uint64_t note_large_answer(struct link_meter *m, const struct probe_result *r)
+/* These three return the pause before the next link probe. */
+static uint64_t note_large_answer(struct link_meter *m, const struct link_probe_result *r)
 {
     m->state = LINK_WORKS;
     m->large_failures = 0;
@@ -93,8 +93,8 @@ static uint64_t note_large_answer(struct link_meter *m, const struct probe_resul
     return MIN(MAX(PROBE_SHARE * r->took_us, PROBE_PAUSE_US), PROBE_PAUSE_MAX_US);
 }
 
-/* If even a small probe waits behind this member's own data, the large one has failed for the same reason. */
-static uint64_t note_small_answer(struct link_meter *m, const struct probe_result *r)
+/* If even a small link probe waits behind this member's own data, the large one has failed for the same reason. */
+static uint64_t note_small_answer(struct link_meter *m, const struct link_probe_result *r)
 {
     const uint64_t usual_us = link_meter_shortest_us(m);
     const bool queued = r->leads && usual_us > 0 && timing_far_exceeds(r->took_us, usual_us);
@@ -105,13 +105,13 @@ static uint64_t note_small_answer(struct link_meter *m, const struct probe_resul
     return queued ? PROBE_PAUSE_MAX_US : 0;
 }
 
-static uint64_t note_failure(struct link_meter *m, const struct probe_result *r)
+static uint64_t note_failure(struct link_meter *m, const struct link_probe_result *r)
 {
-    if (r->outcome == PROBE_SILENT && r->full && m->state == LINK_WORKS) {
+    if (r->outcome == LINK_PROBE_SILENT && r->full && m->state == LINK_WORKS) {
         m->excused = true;
         return PROBE_PAUSE_MAX_US;
     }
-    if (r->outcome == PROBE_SILENT && !m->probes_small) {
+    if (r->outcome == LINK_PROBE_SILENT && !m->probes_small) {
         if (m->large_failures < LARGE_FAILURES)
             m->large_failures++;
     } else {
@@ -124,11 +124,11 @@ static uint64_t note_failure(struct link_meter *m, const struct probe_result *r)
     return m->state == LINK_WORKS || r->took_us > REFUSED_PAUSE_US ? 0 : REFUSED_PAUSE_US;
 }
 
-void link_meter_note(struct link_meter *m, const struct probe_result *r, uint64_t now_us)
+void link_meter_note(struct link_meter *m, const struct link_probe_result *r, uint64_t now_us)
 {
     m->excused = false;
-    const uint64_t pause_us = r->outcome != PROBE_ANSWERED ? note_failure(m, r)
-                              : m->probes_small            ? note_small_answer(m, r)
-                                                           : note_large_answer(m, r);
+    const uint64_t pause_us = r->outcome != LINK_PROBE_ANSWERED ? note_failure(m, r)
+                              : m->probes_small                 ? note_small_answer(m, r)
+                                                                : note_large_answer(m, r);
     m->due_us = now_us + pause_us;
 }

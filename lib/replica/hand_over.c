@@ -195,7 +195,7 @@ void replica_hand_over_reset(struct replica *replica)
     replica->hand_over.round_us = 0;
 }
 
-void replica_hand_over_turn(struct replica *replica, uint64_t now_us)
+void replica_hand_over_iterate(struct replica *replica, uint64_t now_us)
 {
     struct replica_hand_over *h = &replica->hand_over;
     if (replica->seen_state != RAFT_LEADER || now_us < h->round_us || replica->shutting_down ||

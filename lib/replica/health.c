@@ -157,31 +157,31 @@ enum peer_condition replica_condition(const struct replica *replica, uint64_t no
     return replica->damaged || replica->halted ? PEER_DAMAGED : PEER_SOUND;
 }
 
-/* A disk that is nearly full is not probed, because the probe could fail for lack of space. */
+/* A disk that is nearly full is not probed, because the disk probe could fail for lack of space. */
 void replica_probe_disk(struct replica *replica, uint64_t now_us)
 {
     struct raft_event event = {.type = RAFT_PROBE_DISK, .now_us = now_us};
     if (replica->persist_done == replica->persist_issued && replica->install == INSTALL_NONE &&
         replica->space > 0 &&
         now_us >= replica->persist_since_us + replica->options.probe_idle_us) {
-        replica->persist_probe = replica->persist_issued + 1;
+        replica->persist_disk_probe = replica->persist_issued + 1;
         replica_step(replica, &event, nullptr, 0);
     }
 }
 
-bool replica_only_probes(const struct replica *replica)
+bool replica_only_probes_disk(const struct replica *replica)
 {
     return replica->persist_done < replica->persist_issued &&
-           replica->persist_issued == replica->persist_probe;
+           replica->persist_issued == replica->persist_disk_probe;
 }
 
-/* No client waits for a probe, so it is given time: the other members may be about to find that
+/* No client waits for a disk probe, so it is given time: the other members may be about to find that
  * their disks are just as slow. */
 bool replica_disk_unfit(const struct replica *replica, uint64_t now_us)
 {
     uint64_t limit_us = REPLICA_SLOW_TIMEOUTS * replica->options.raft.election_timeout_us;
     return replica_flush_hangs(replica, now_us) ||
-           (replica_only_probes(replica) && now_us > replica->persist_since_us + limit_us);
+           (replica_only_probes_disk(replica) && now_us > replica->persist_since_us + limit_us);
 }
 
 /* ---- other members ---- */
@@ -281,7 +281,7 @@ uint64_t replica_renewals_stop_us(const struct replica *replica)
          replica_write_buffer_full(replica)))
         return 0;
     uint64_t since_us = replica->commit_waits_us > 0 ? replica->commit_waits_us : UINT64_MAX;
-    if (replica->persist_done < replica->persist_issued && !replica_only_probes(replica))
+    if (replica->persist_done < replica->persist_issued && !replica_only_probes_disk(replica))
         since_us = MIN(since_us, replica->persist_since_us);
     const uint64_t usual_us =
         MAX(MIN(replica->commits_took_us[0], replica->commits_took_us[1]), usual_sync_us(replica));

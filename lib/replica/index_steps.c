@@ -37,7 +37,7 @@ uint64_t replica_index_wake_us(const struct replica *replica)
     return replica->index_step_us + (alone ? 0 : replica->options.index_pause_us);
 }
 
-void replica_index_turn(struct replica *replica, uint64_t now_us)
+void replica_index_iterate(struct replica *replica, uint64_t now_us)
 {
     struct command step;
     if (replica_index_wake_us(replica) > now_us)

@@ -86,7 +86,7 @@ static bool still_joins(const struct raft *raft, raft_id id)
     return raft_state(raft) == RAFT_LEADER && m && m->flags & RAFT_AUTO_PROMOTE;
 }
 
-void replica_join_turn(struct replica *replica, uint64_t now_us)
+void replica_join_iterate(struct replica *replica, uint64_t now_us)
 {
     const struct raft *raft = replica->raft;
     struct replica_join *last = &replica->join;

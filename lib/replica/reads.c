@@ -376,7 +376,7 @@ static uint64_t overdue_us(uint64_t proved_us, uint64_t now_us)
     return now_us > proved_us + PROBE_PAUSE_US ? now_us - proved_us - PROBE_PAUSE_US : 0;
 }
 
-/* A probe is a batch without reads. A follower that still works towards one read index has no use for the next. */
+/* A read probe is a batch without reads. A follower that still works towards one read index has no use for the next. */
 void replica_probe_read(struct replica *replica, uint64_t now_us)
 {
     const bool leads = replica->seen_state == RAFT_LEADER;

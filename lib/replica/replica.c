@@ -384,7 +384,7 @@ void replica_persisted(struct replica *replica, uint64_t persist, uint64_t now_u
  * outstanding probe of the disk (see replica_disk_space). */
 static bool writes_hang(const struct replica *replica)
 {
-    bool excused = replica_space(replica) == PEER_SPACE_NONE || replica_only_probes(replica);
+    bool excused = replica_space(replica) == PEER_SPACE_NONE || replica_only_probes_disk(replica);
     return replica->persist_done < replica->persist_issued &&
            !(excused && raft_state(replica->raft) == RAFT_LEADER);
 }
@@ -518,7 +518,7 @@ void replica_tick(struct replica *replica, uint64_t now_us, uint64_t wall_ms)
     replica_requests_expire(replica, now_us);
 }
 
-void replica_turn(struct replica *replica, uint64_t now_us, uint64_t wall_ms)
+void replica_iterate(struct replica *replica, uint64_t now_us, uint64_t wall_ms)
 {
     replica->now_us = now_us;
     replica->wall_ms = wall_ms;
@@ -526,11 +526,11 @@ void replica_turn(struct replica *replica, uint64_t now_us, uint64_t wall_ms)
     pace_cluster_time(replica, now_us);
     if (replica->apply_due_us != 0 && !replica_is_idle(replica, now_us))
         replica_apply_committed(replica, now_us);
-    replica_join_turn(replica, now_us);
-    replica_requests_turn(replica, now_us);
-    replica_ticks_turn(replica, now_us); /* after the renewals that have arrived */
-    replica_index_turn(replica, now_us);
-    replica_hand_over_turn(replica, now_us);
+    replica_join_iterate(replica, now_us);
+    replica_requests_iterate(replica, now_us);
+    replica_ticks_iterate(replica, now_us); /* after the renewals that have arrived */
+    replica_index_iterate(replica, now_us);
+    replica_hand_over_iterate(replica, now_us);
 }
 
 /* Cluster time is the value in the last applied entry plus the monotonic time since this leader was

@@ -268,7 +268,7 @@ uint64_t replica_wake_us(const struct replica *replica);
 void replica_tick(struct replica *replica, uint64_t now_us, uint64_t wall_ms);
 /* To be called at the end of each loop iteration. It proposes the writes and starts the reads
  * that arrived during the iteration, in batches. */
-void replica_turn(struct replica *replica, uint64_t now_us, uint64_t wall_ms);
+void replica_iterate(struct replica *replica, uint64_t now_us, uint64_t wall_ms);
 
 /* ---- clients ---- */
 

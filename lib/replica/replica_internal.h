@@ -200,7 +200,7 @@ struct replica_hand_over {
 
 /* The state of the read probes in reads.c. */
 struct replica_proof {
-    uint64_t asked_us;     /* when the last probe was sent */
+    uint64_t asked_us;     /* when the last read probe was sent */
     uint64_t confirmed_us; /* when the last read index that has arrived was requested */
     raft_index first;      /* the first one that has arrived; 0 before that */
     struct lag_trend trend;
@@ -298,8 +298,8 @@ struct replica {
     uint64_t slow_ended_us; /* when the last slow write ended */
     /* The durations of the last two syncs of the log, and the end of the last. */
     uint64_t syncs_us[2], synced_us;
-    uint64_t log_moved_us;  /* see replica_log_moved */
-    uint64_t persist_probe; /* the number of the last write of replica_probe_disk */
+    uint64_t log_moved_us;       /* see replica_log_moved */
+    uint64_t persist_disk_probe; /* the number of the last write of replica_probe_disk */
 
     /* The state machine. */
     raft_index applying, applied;   /* the last entry handed to it, and the last one applied */
@@ -487,7 +487,7 @@ RB_PROTOTYPE(replica_index_tree, replica_request, by_index, replica_index_compar
 RB_PROTOTYPE(replica_deadline_tree, replica_request, by_deadline, replica_deadline_compare)
 void replica_requests_init(struct replica *replica);
 void replica_requests_free(struct replica *replica);
-void replica_requests_turn(struct replica *replica, uint64_t now_us);
+void replica_requests_iterate(struct replica *replica, uint64_t now_us);
 void replica_requests_halt(struct replica *replica); /* fails those that wait for the state */
 void replica_requests_expire(struct replica *replica, uint64_t now_us);
 uint64_t replica_requests_wake_us(const struct replica *replica);
@@ -548,7 +548,7 @@ void replica_admission_proposed(struct replica *replica, struct entry *const *en
 void replica_admission_committed(struct replica *replica, uint64_t now_us);
 
 /* join_pace.c */
-void replica_join_turn(struct replica *replica, uint64_t now_us);
+void replica_join_iterate(struct replica *replica, uint64_t now_us);
 
 /* peers.c */
 struct replica_peer *replica_peer(struct replica *replica, raft_id id, bool make);
@@ -628,7 +628,8 @@ uint64_t replica_write_limit_us(const struct replica *replica);
 bool replica_log_hangs(const struct replica *replica, uint64_t now_us);
 /* Returns whether a leader stays in office despite a stall, because the other members' disks do no better. */
 bool replica_stall_is_excused(struct replica *replica, uint64_t now_us);
-bool replica_only_probes(const struct replica *replica); /* no write but the probe is outstanding */
+bool replica_only_probes_disk(
+    const struct replica *replica); /* no write but the disk probe is outstanding */
 /* Returns true if this member's disk is a reason to transfer leadership to a sound member. */
 bool replica_disk_unfit(const struct replica *replica, uint64_t now_us);
 bool replica_flush_hangs(const struct replica *replica, uint64_t now_us);
@@ -646,7 +647,7 @@ bool replica_is_preferred(const struct replica *replica, raft_id id);
 
 /* hand_over.c */
 void replica_hand_over_reset(struct replica *replica);
-void replica_hand_over_turn(struct replica *replica, uint64_t now_us);
+void replica_hand_over_iterate(struct replica *replica, uint64_t now_us);
 
 /* repair.c */
 void replica_note_fitness(struct replica *replica,
@@ -664,7 +665,7 @@ uint64_t replica_ticks_wake_us(const struct replica *replica);
 bool replica_cluster_time_paused(const struct replica *replica);
 void replica_ticks_applied(struct replica *replica, const struct replica_applied_entry *results,
                            size_t count, uint64_t now_us);
-void replica_ticks_turn(struct replica *replica, uint64_t now_us);
+void replica_ticks_iterate(struct replica *replica, uint64_t now_us);
 bool replica_in_office(const struct replica *replica);   /* it leads, and may hand over */
 bool replica_may_propose(const struct replica *replica); /* an entry of its own */
 
@@ -690,6 +691,6 @@ void replica_keep_read(struct replica *replica, struct entry **entries, size_t c
 
 /* index_steps.c */
 uint64_t replica_index_wake_us(const struct replica *replica);
-void replica_index_turn(struct replica *replica, uint64_t now_us);
+void replica_index_iterate(struct replica *replica, uint64_t now_us);
 
 #endif

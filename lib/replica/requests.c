@@ -130,7 +130,7 @@ void replica_requests_halt(struct replica *replica)
 
 /* The core is paused while a snapshot is switched in. Reads wait, subject to their deadlines, and
  * writes that were batched before the installation began are refused. */
-static void turn_while_switching(struct replica *replica)
+static void iterate_while_switching(struct replica *replica)
 {
     struct replica_request *r;
     refuse_batch(replica);
@@ -142,10 +142,10 @@ static void turn_while_switching(struct replica *replica)
     }
 }
 
-void replica_requests_turn(struct replica *replica, uint64_t now_us)
+void replica_requests_iterate(struct replica *replica, uint64_t now_us)
 {
     if (replica->install == INSTALL_SWITCHING) {
-        turn_while_switching(replica);
+        iterate_while_switching(replica);
         return;
     }
     replica_writes_propose(replica, now_us);

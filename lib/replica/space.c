@@ -459,7 +459,7 @@ bool replica_yield_for_space(struct replica *replica, uint64_t now_us)
  * whenever it is the leader, but with a minimum interval, in case every member does the same. If
  * no member has space, it remains the leader and serves reads.
  *
- * A hung flush or probe is treated in the same way. It is not treated as a stall, at which a
+ * A hung flush or disk probe is treated in the same way. It is not treated as a stall, at which a
  * leader always steps down, because the disks of all members may be that slow.
  */
 void replica_disk_space(struct replica *replica, uint64_t space, uint64_t deletes, uint64_t now_us)

@@ -266,7 +266,7 @@ static void note_compaction(struct replica *replica, uint64_t now_us)
         replica_cluster_time_ms(replica, now_us) + replica->options.history_min_ms;
 }
 
-void replica_ticks_turn(struct replica *replica, uint64_t now_us)
+void replica_ticks_iterate(struct replica *replica, uint64_t now_us)
 {
     struct replica_ticks *t = &replica->ticks;
     if (t->count > 0 && t->pending[t->count - 1] <= replica->applied)

@@ -6,7 +6,7 @@
  *     is a member's, but has no TLS        authentication is disabled, and the next rule admits it
  *     arrived without TLS                  the node has no TLS, or --tls-transition is set
  *     is one that only members send        it has a member's certificate
- *     is a probe, with --open-health       always
+ *     is a health probe, with --open-health       always
  *     is any other, with --tls-client-ca   it has a client's or a member's certificate
  *     is any other                         always
  *
@@ -253,7 +253,7 @@ static const char *consequence(const struct server *s)
                  "read on the network";
 }
 
-void gate_turn(struct server *s)
+void gate_iterate(struct server *s)
 {
     const char *flaw = unsecured(s);
     if (flaw && !s->gate_unsecured)

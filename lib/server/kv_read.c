@@ -17,7 +17,8 @@
 
 enum {
     READ_BODY_MAX = 160 << 20, /* a page of 1 MiB, or a value of 16 MiB, with every byte escaped */
-    READ_CACHE_TURN_BYTES = 16 << 20, /* most bytes copied from the cache in one loop iteration */
+    READ_CACHE_ITERATION_BYTES = 16
+                                 << 20, /* most bytes copied from the cache in one loop iteration */
 };
 
 static struct slice key_of(const struct kv_read *r)
@@ -54,11 +55,11 @@ static bool cacheable(struct server *s, const struct kv_read *r)
 }
 
 /* All pending reads may become ready in one loop iteration, and each needs a copy of its value.
- * To bound that memory, reads beyond READ_CACHE_TURN_BYTES go to the state machine, which
+ * To bound that memory, reads beyond READ_CACHE_ITERATION_BYTES go to the state machine, which
  * answers only a few at a time. */
 static bool cache_get(struct server *s, struct kv_read *r)
 {
-    if (!cacheable(s, r) || s->cache_hit_bytes >= budget_scaled(READ_CACHE_TURN_BYTES))
+    if (!cacheable(s, r) || s->cache_hit_bytes >= budget_scaled(READ_CACHE_ITERATION_BYTES))
         return false;
     /* A dense version is known only up to the applied index. The answer holds from there on. */
     const struct replica *replica = member_replica(s->member);
@@ -192,7 +193,7 @@ void kv_read_ready(void *server, struct replica_request *request)
     machine_post_read(member_machine(s->member), &r->work);
 }
 
-void kv_read_turn(struct server *s)
+void kv_read_iterate(struct server *s)
 {
     struct work *w;
     while ((w = STAILQ_FIRST(&s->cache_hits)) != nullptr) {

@@ -251,7 +251,7 @@ static bool renews_or_revokes(const struct command *c)
  * of which ends with its call. */
 static void assume_since(const struct server *s, const struct api_request *q, struct command *c)
 {
-    if (c->seq == 1 && !c->has_since && !q->etcd_limits && !renews_or_revokes(c))
+    if (c->seq == 1 && !c->has_since && !q->via_etcd && !renews_or_revokes(c))
         c->has_since = may_have_forgotten_sessions(s);
 }
 
@@ -326,7 +326,7 @@ void kv_write_resume(struct server *s, const struct kv_write *before, enum write
         kv_write_refuse(s, w.call, ERR_SHUTTING_DOWN, "this node is shutting down");
         return;
     }
-    if (stage == WRITE_NEW && write_probe_takes(s, &w))
+    if (stage == WRITE_NEW && write_precheck_takes(s, &w))
         return;
     const uint64_t now_us = clock_now_us();
     const bool behind =

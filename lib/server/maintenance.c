@@ -44,7 +44,7 @@ static raft_index acknowledged_index(const struct server *s)
 {
     const struct replica *replica = member_replica(s->member);
     bool unknown =
-        s->shown.recent == SERVER_SHOWN_UNKNOWN || s->shown.probed == SERVER_SHOWN_UNKNOWN;
+        s->shown.recent == SERVER_SHOWN_UNKNOWN || s->shown.requested == SERVER_SHOWN_UNKNOWN;
     raft_index logged = replica && unknown ? raft_last_index(replica_raft(replica)) : 0;
     return s->shown.index > logged ? s->shown.index : logged;
 }

@@ -10,7 +10,7 @@
 #include "lib/member/timings.h"
 #include "lib/server/server_internal.h"
 
-enum { PROBE_PAUSE_US = 100000, STRANDED_TIMEOUTS = 4 };
+enum { REQUEST_PAUSE_US = 100000, STRANDED_TIMEOUTS = 4 };
 
 static kv_version later(kv_version a, kv_version b)
 {
@@ -34,7 +34,7 @@ void monotonic_reads_note(struct server *s, const struct apply_result *written)
 static bool is_ahead(const struct server *s)
 {
     const struct replica *replica = member_replica(s->member);
-    return later(s->shown.recent, s->shown.probed) > s->site->applied(s->site) ||
+    return later(s->shown.recent, s->shown.requested) > s->site->applied(s->site) ||
            (replica && s->shown.index > replica_applied_index(replica));
 }
 
@@ -71,19 +71,19 @@ kv_version server_present(const struct server *s)
     return later(own ? s->shown.highest : 0, s->site->applied(s->site));
 }
 
-void monotonic_reads_turn(struct server *s, uint64_t now_us)
+void monotonic_reads_iterate(struct server *s, uint64_t now_us)
 {
     struct shown *h = &s->shown;
-    if (watches_probed(s->watches, h->round))
-        h->probed = 0;
+    if (watches_read_index_applied(s->watches, h->round))
+        h->requested = 0;
     if (!is_ahead(s))
-        h->probe_us = now_us + PROBE_PAUSE_US;
-    if (now_us < h->probe_us || !member_leader(s->member))
+        h->request_us = now_us + REQUEST_PAUSE_US;
+    if (now_us < h->request_us || !member_leader(s->member))
         return;
-    uint64_t round = watches_probe(s->watches);
-    h->probe_us = now_us + PROBE_PAUSE_US;
-    if (h->probed == 0) {
-        h->probed = h->recent;
+    uint64_t round = watches_request_read_index(s->watches);
+    h->request_us = now_us + REQUEST_PAUSE_US;
+    if (h->requested == 0) {
+        h->requested = h->recent;
         h->recent = 0;
         h->round = round;
     }

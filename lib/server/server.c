@@ -44,7 +44,7 @@ static void finish(void *server, struct api_call *call, struct api_response *res
         limit_hit(HIT_QUOTA);
     void *copies = call->guard.copies;
     if (response->index == 0)
-        response->index = call->request.etcd_limits ? server_present(s) : s->site->applied(s->site);
+        response->index = call->request.via_etcd ? server_present(s) : s->site->applied(s->site);
     if (failed &&
         (member_explain(s->member, response->error, &error) ||
          shards_explain(s, response->error, &error) || mirror_explain(s, response->error, &error) ||
@@ -186,7 +186,7 @@ void inner_call_init(struct inner_call *inner, struct server *s, struct api_call
                                .who = q->caller.who},
                     .redirect = q->redirect,
                     .timings = q->timings,
-                    .etcd_limits = q->etcd_limits},
+                    .via_etcd = q->via_etcd},
         .responder = &responder,
         .refused_outcome = outer->refused_outcome,
         .finish = ended,
@@ -198,7 +198,7 @@ void inner_call_init(struct inner_call *inner, struct server *s, struct api_call
 uint64_t value_limit(const struct server *s, const struct api_request *q)
 {
     uint64_t most = s->options.value_bytes_max;
-    return q->etcd_limits && most < API_ETCD_BYTES ? API_ETCD_BYTES : most;
+    return q->via_etcd && most < API_ETCD_BYTES ? API_ETCD_BYTES : most;
 }
 
 static int check_limits(const struct server *s, const struct api_call *call, struct api_error *e)
@@ -477,31 +477,31 @@ void server_start(struct server *s, const struct server_host *host)
     s->host = *host;
 }
 
-void server_turn(struct server *s, uint64_t now_us)
+void server_iterate(struct server *s, uint64_t now_us)
 {
-    guard_turn(s);
-    kv_read_turn(s);
-    monotonic_reads_turn(s, now_us);
-    watches_turn(s->watches, now_us);
-    write_queue_turn(s->write_queue);
-    forward_turn(s, now_us);
-    mirror_turn(s, now_us);
-    shards_turn(s, now_us);
-    writers_turn(s, now_us);
-    gate_turn(s);
+    guard_iterate(s);
+    kv_read_iterate(s);
+    monotonic_reads_iterate(s, now_us);
+    watches_iterate(s->watches, now_us);
+    write_queue_iterate(s->write_queue);
+    forward_iterate(s, now_us);
+    mirror_iterate(s, now_us);
+    shards_iterate(s, now_us);
+    writers_iterate(s, now_us);
+    gate_iterate(s);
 }
 
 void server_stop(struct server *s)
 {
     server_quiesce(s);
     bundle_turns_stop(bundles_turns(s->bundles));
-    guard_turn(s);
+    guard_iterate(s);
     passwords_stop(s->passwords);
     renewals_stop(s->renewals);
     renewal_groups_stop(s->groups);
     write_queue_stop(s->write_queue);
     mirror_stop(s->mover);
-    kv_read_turn(s);
+    kv_read_iterate(s);
     forward_stop(s);
     watchdog_stop(s);
     shards_stop(s->shards);

@@ -267,8 +267,8 @@ struct server *server_new(struct loop *loop, struct member *member,
                           const struct server_options *options);
 /* Must be called before the first request. */
 void server_start(struct server *s, const struct server_host *host);
-/* Called after member_turn() in each loop iteration. */
-void server_turn(struct server *s, uint64_t now_us);
+/* Called after member_iterate() in each loop iteration. */
+void server_iterate(struct server *s, uint64_t now_us);
 /* Ends all streams, so that a stopping node does not wait for them. */
 void server_quiesce(struct server *s);
 /* Answers all remaining calls. Called after member_leave(). */

@@ -185,11 +185,11 @@ struct audited_reader {
 enum { AUDITED_READERS = 16 };
 
 struct shown {
-    kv_version highest; /* since the start of the node; it is never forgotten */
-    kv_version probed;  /* the highest version from before the read index `round` */
-    kv_version recent;  /* the highest one since then */
-    raft_index index;   /* of the last write with an answer, if its version may not tell */
-    uint64_t round, probe_us;
+    kv_version highest;   /* since the start of the node; it is never forgotten */
+    kv_version requested; /* the highest version from before the read index `round` */
+    kv_version recent;    /* the highest one since then */
+    raft_index index;     /* of the last write with an answer, if its version may not tell */
+    uint64_t round, request_us;
 };
 /* Notes the result of a transaction that this node is about to report. */
 void monotonic_reads_note(struct server *s, const struct apply_result *written);
@@ -271,7 +271,7 @@ void server_route(struct server *s, struct api_call *call); /* serves a call tha
 /* Returns whether monotonic reads need a read index, because the state may be older than a
  * response. */
 bool monotonic_reads_need_index(const struct server *s);
-void monotonic_reads_turn(struct server *s, uint64_t now_us);
+void monotonic_reads_iterate(struct server *s, uint64_t now_us);
 
 /* ---- exposure.c ---- */
 bool exposure_is_closed(const struct server *s);
@@ -287,7 +287,7 @@ void guard_begin(struct server *s,
                  struct api_call *call); /* calls server_route, or ends the call */
 /* Holds a call until the data format has been switched, and then admits it. Returns false if that is unlikely to be soon. */
 bool guard_await_switch(struct server *s, struct api_call *call);
-void guard_turn(struct server *s);
+void guard_iterate(struct server *s);
 /* Sees the response before the client does. If it returns true, the call goes on instead. */
 bool guard_takes_back(struct server *s, struct api_call *call, const struct api_response *response);
 /* Returns 0 if a call that has been authorized would still be. */
@@ -381,7 +381,7 @@ void kv_read_ready(void *server, struct replica_request *r); /* member_clients.r
 void kv_read_refused(struct kv_read *r, const struct replica_answer *a);
 /* Ends the call while the state machine still has the read. */
 void kv_read_abandon(struct kv_read *r, int code, const char *why);
-void kv_read_turn(struct server *s); /* ends the reads that the cache has answered */
+void kv_read_iterate(struct server *s); /* ends the reads that the cache has answered */
 
 /* ---- index_read.c ---- */
 void lookup_serve(struct server *s, struct api_call *call); /* a page or a count */
@@ -431,12 +431,12 @@ bool watchdog_reads_hang(const struct server *s);
 void bundle_serve(struct server *s, struct api_call *call);
 void forward_start(struct server *s);
 void forward_call(struct server *s, struct api_call *call);
-void forward_turn(struct server *s, uint64_t now_us);
+void forward_iterate(struct server *s, uint64_t now_us);
 void forward_stop(struct server *s); /* called after the link has ended all attempts */
 
 /* ---- mirror*.c ---- */
 struct mover *mirror_new(struct server *s);
-void mirror_turn(struct server *s, uint64_t now_us);
+void mirror_iterate(struct server *s, uint64_t now_us);
 void mirror_stop(struct mover *m); /* ends the calls that wait */
 void mirror_free(struct mover *m);
 void mirror_status_serve(struct server *s, struct api_call *call);
@@ -455,7 +455,7 @@ bool mirror_leaves_to_primary(const struct server *s, const struct api_request *
 
 /* ---- shard*.c ---- */
 struct shards *shards_new(struct server *s);
-void shards_turn(struct server *s, uint64_t now_us);
+void shards_iterate(struct server *s, uint64_t now_us);
 void shards_stop(struct shards *h); /* ends the calls that wait */
 void shards_free(struct shards *h);
 /* Returns whether this is an adopted shard whose users may have rights that were revoked since. */
@@ -500,7 +500,8 @@ int shard_clip_scan(struct kv_read *r, struct state *state, struct state_scan *r
 
 /* ---- gate.c ---- */
 struct tls_validity;
-void gate_turn(struct server *s); /* warns once if authentication lacks the TLS that it requires */
+void gate_iterate(
+    struct server *s); /* warns once if authentication lacks the TLS that it requires */
 /* Returns whether at most 30 days are left, and at most a third of the certificate's lifetime. */
 bool gate_expires_soon(const struct tls_validity *v);
 /* Adds a warning for each problem of TLS. */

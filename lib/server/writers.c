@@ -81,7 +81,7 @@ static struct top_writers *top_of(const struct server *s, uint64_t now_us)
     return w->top;
 }
 
-void writers_turn(struct server *s, uint64_t now_us)
+void writers_iterate(struct server *s, uint64_t now_us)
 {
     const struct replica *replica = member_replica(s->member);
     top_of(s, now_us);

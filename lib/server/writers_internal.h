@@ -7,7 +7,7 @@
 
 struct writers *writers_new(void);
 void writers_free(struct writers *w);
-void writers_turn(struct server *s, uint64_t now_us);
+void writers_iterate(struct server *s, uint64_t now_us);
 void writers_state_replaced(struct writers *w);
 /* Counts a request whose entry has been committed. */
 void writers_count(struct server *s, const struct api_request *q);

@@ -429,7 +429,7 @@ static bool file_open(struct look *l)
     bool empty = false, plain = inspect_snapshot_index(l->file) > 0;
     struct err err = {};
     char *path = data_dir_join(l->in->copy, l->file);
-    int code = sq_format_probe(path, &kv_format, &empty, &err);
+    int code = sq_format_check_header(path, &kv_format, &empty, &err);
     if (code == 0 && empty)
         code = err_set(&err, ERR_CORRUPT, "%s: missing or empty", path);
     if (code == 0 && !plain)

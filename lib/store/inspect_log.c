@@ -406,7 +406,7 @@ static bool file_open(const struct inspection *in, struct log_dir *home, sqlite3
     if (code == 0)
         code = log_dir_settle(home, &err);
     if (code == 0)
-        code = sq_format_probe(path, &log_format, &empty, &err);
+        code = sq_format_check_header(path, &log_format, &empty, &err);
     if (code == 0 && empty)
         code = err_set(&err, ERR_CORRUPT, "%s: missing or empty", path);
     if (code == 0)

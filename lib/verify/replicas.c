@@ -45,7 +45,7 @@ void replicas_pause(void)
 
 /* ---- identifying the nodes ---- */
 
-static int identify(struct replicas *r, struct replica *x)
+static int identify(struct replicas *r, struct queried_node *x)
 {
     int code = replicas_ask(r, x, 0);
     if (code == 0)
@@ -82,7 +82,7 @@ static bool no_clones(const struct replicas *r)
     char id[HEX64_BYTES];
     for (size_t i = 0; i < r->count; i++) {
         for (size_t j = i + 1; j < r->count; j++) {
-            const struct replica *a = &r->all[i], *b = &r->all[j];
+            const struct queried_node *a = &r->all[i], *b = &r->all[j];
             if (a->node.id != b->node.id || strcmp(a->node.name, b->node.name) == 0)
                 continue;
             replicas_tell(r, FINDING_WRONG,
@@ -109,7 +109,7 @@ static bool one_cluster(const struct replicas *r)
 {
     char x[HEX128_BYTES], y[HEX128_BYTES];
     for (size_t i = 1; i < r->count; i++) {
-        const struct replica *a = &r->all[0], *b = &r->all[i];
+        const struct queried_node *a = &r->all[0], *b = &r->all[i];
         if (digest_equal(a->status.cluster, b->status.cluster))
             continue;
         replicas_tell(r, FINDING_WRONG, "%s and %s belong to different clusters, %s and %s", a->url,
@@ -146,7 +146,7 @@ enum round {
 
 /* Asks a node for its digest. Returns false if the node did not answer and its answer is
  * required. */
-static bool ask_or_spare(struct replicas *r, struct replica *x, uint64_t digest_at)
+static bool ask_or_spare(struct replicas *r, struct queried_node *x, uint64_t digest_at)
 {
     if (x->silent || replicas_ask(r, x, digest_at) == 0)
         return true;
@@ -184,7 +184,7 @@ static enum round ask_digests(struct replicas *r, uint64_t index, uint64_t since
     if (r->suffice && waited_us > SPARE_US && r->suffice(r->self))
         return round;
     for (size_t i = 0; i < r->count; i++) {
-        struct replica *x = &r->all[i];
+        struct queried_node *x = &r->all[i];
         if (x->has_digest)
             continue;
         if (!ask_or_spare(r, x, index))
@@ -260,9 +260,9 @@ uint64_t replicas_digests(struct replicas *r)
     return 0;
 }
 
-const struct replica *replicas_agree(const struct replicas *r, size_t *count)
+const struct queried_node *replicas_agree(const struct replicas *r, size_t *count)
 {
-    const struct replica *best = &r->all[0];
+    const struct queried_node *best = &r->all[0];
     *count = 0;
     for (size_t i = 0; i < r->count; i++) {
         size_t same = 0;
@@ -278,8 +278,8 @@ const struct replica *replicas_agree(const struct replicas *r, size_t *count)
     return best;
 }
 
-static void digest_tell(const struct replicas *r, const struct replica *x, const struct replica *y,
-                        uint64_t index)
+static void digest_tell(const struct replicas *r, const struct queried_node *x,
+                        const struct queried_node *y, uint64_t index)
 {
     char a[HEX128_BYTES], b[HEX128_BYTES];
     if (digest_equal(x->digest, y->digest))
@@ -309,7 +309,7 @@ static void compare(struct replicas *r)
         return;
     }
     size_t same_count;
-    const struct replica *agreed = replicas_agree(r, &same_count);
+    const struct queried_node *agreed = replicas_agree(r, &same_count);
     if (r->options->agreement)
         *r->options->agreement =
             (struct replicas_agreement){.index = index, .digest = agreed->digest};
@@ -321,7 +321,7 @@ static void compare(struct replicas *r)
     for (size_t i = 0; i < r->count; i++)
         digest_tell(r, &r->all[i], agreed, index);
     for (size_t i = 0; i < r->count; i++) {
-        const struct replica *x = &r->all[i];
+        const struct queried_node *x = &r->all[i];
         bool same = digest_equal(x->digest, agreed->digest);
         if (x == agreed || (same && !r->options->rows))
             continue;

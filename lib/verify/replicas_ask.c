@@ -20,8 +20,8 @@ static struct slice body_of(const struct replicas *r)
     return slice_of(r->reply.body.data, r->reply.body.len);
 }
 
-static int send_once(struct replicas *r, const struct replica *to, enum replicas_request request,
-                     const char *target, struct err *err)
+static int send_once(struct replicas *r, const struct queried_node *to,
+                     enum replicas_request request, const char *target, struct err *err)
 {
     char id[HEX64_BYTES];
     struct buf path;
@@ -42,7 +42,7 @@ static int send_once(struct replicas *r, const struct replica *to, enum replicas
     return code;
 }
 
-static bool is_from_another(const struct replicas *r, const struct replica *to)
+static bool is_from_another(const struct replicas *r, const struct queried_node *to)
 {
     return !to->relayed && to->sender[0] && r->reply.node[0] &&
            strcmp(r->reply.node, to->sender) != 0;
@@ -61,7 +61,7 @@ static bool is_from_standby(const struct replicas *r)
     return r->wants_members && r->reply.node[0] && !r->reply.cluster[0];
 }
 
-static int another_answered(const struct replica *to, const char *other, struct err *err)
+static int another_answered(const struct queried_node *to, const char *other, struct err *err)
 {
     return err_set(err, ERR_UNREACHABLE,
                    "%s: it led to %s first, but now another node answers there (%s); name the "
@@ -69,7 +69,7 @@ static int another_answered(const struct replica *to, const char *other, struct 
                    to->url, to->node.name, other);
 }
 
-int replicas_send(struct replicas *r, const struct replica *to, enum replicas_request request,
+int replicas_send(struct replicas *r, const struct queried_node *to, enum replicas_request request,
                   const char *target, struct err *err)
 {
     struct err why = {};
@@ -87,7 +87,7 @@ int replicas_send(struct replicas *r, const struct replica *to, enum replicas_re
     return code ? err_copy(err, code, &why) : 0;
 }
 
-int replicas_get(struct replicas *r, const struct replica *from, const char *target,
+int replicas_get(struct replicas *r, const struct queried_node *from, const char *target,
                  struct err *err)
 {
     struct api_error said = {};
@@ -103,7 +103,7 @@ int replicas_get(struct replicas *r, const struct replica *from, const char *tar
 
 /* The node is checked by id, because a name can be reused in another cluster or by a member's
  * replacement. */
-int replicas_ask(struct replicas *r, struct replica *x, uint64_t digest_at)
+int replicas_ask(struct replicas *r, struct queried_node *x, uint64_t digest_at)
 {
     char target[64] = "/node", id[HEX64_BYTES];
     struct api_node node;

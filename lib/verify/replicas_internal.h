@@ -10,7 +10,7 @@
 #include "lib/json/api.h"
 #include "lib/verify/replicas.h"
 
-struct replica {
+struct queried_node {
     size_t endpoint;
     const char *url;
     bool relayed;                      /* the node at the endpoint relays requests to this node */
@@ -31,7 +31,7 @@ struct replicas {
     const struct finding_sink *sink;
     struct client *client;
     uint64_t deadline_us;
-    struct replica *all;
+    struct queried_node *all;
     size_t count;
     struct client_reply reply;
     struct err why;   /* the most recent error */
@@ -46,7 +46,7 @@ struct replicas {
     void *self;
     /* If not NULL, this is called when another node has answered in place of `x`. It may give
      * `x` a new route. */
-    void (*detour)(struct replicas *r, const struct replica *x);
+    void (*detour)(struct replicas *r, const struct queried_node *x);
     void *router;       /* for `detour` */
     bool wants_members; /* retry a request that was answered by a node without a cluster */
     bool refused;       /* `chosen` ended the last search, so the next search calls it first */
@@ -60,36 +60,36 @@ enum replicas_request { REPLICAS_GET, REPLICAS_GET_BYTES, REPLICAS_DELETE };
 /* Sends one request to one node, and leaves the response in r->reply. Returns ERR_UNREACHABLE
  * also if only other nodes answer, and ERR_NOT_FOUND also if the relaying node does not support
  * relaying. */
-int replicas_send(struct replicas *r, const struct replica *to, enum replicas_request request,
+int replicas_send(struct replicas *r, const struct queried_node *to, enum replicas_request request,
                   const char *target, struct err *err);
 /* Sends a GET to one node. A status other than 200 is returned as an error with the node's
  * message. */
-int replicas_get(struct replicas *r, const struct replica *from, const char *target,
+int replicas_get(struct replicas *r, const struct queried_node *from, const char *target,
                  struct err *err);
 
 /* Fetches /node into x->node, with the digest at `digest_at`, or that of the last flush if this
  * is 0. An error is stored in `why`. */
-int replicas_ask(struct replicas *r, struct replica *x, uint64_t digest_at);
+int replicas_ask(struct replicas *r, struct queried_node *x, uint64_t digest_at);
 /* Collects the nodes' digests at a common index, and returns that index. On failure it returns 0
  * and sets `why`. */
 uint64_t replicas_digests(struct replicas *r);
 /* Returns a node that has the most common digest, and sets `*count` to the number of such nodes. */
-const struct replica *replicas_agree(const struct replicas *r, size_t *count);
+const struct queried_node *replicas_agree(const struct replicas *r, size_t *count);
 
 /* Compares all rows of two nodes, and reports the differences. Returns the number of differing
  * keys, up to the limit at which it stops. If rows could not be read, it reports that and
  * returns a negative code. */
-int replicas_rows(struct replicas *r, const struct replica *a, const struct replica *b);
+int replicas_rows(struct replicas *r, const struct queried_node *a, const struct queried_node *b);
 
 /* ---- two views of one key ---- */
 
-struct replica_view {
+struct replicas_view {
     kv_version index; /* the version of the state that was read */
     bool there;
     struct row row; /* without its key */
 };
 
-enum replica_verdict {
+enum replicas_verdict {
     REPLICAS_SAME,
     REPLICAS_DIFFER,
     REPLICAS_ASK_A, /* read that side again, at `min_index` or later */
@@ -98,7 +98,7 @@ enum replica_verdict {
 
 /* Names the first part in which two rows of one version differ, or returns NULL. */
 const char *replicas_difference(const struct row *a, const struct row *b);
-enum replica_verdict replicas_judge(const struct replica_view *a, const struct replica_view *b,
-                                    kv_version *min_index);
+enum replicas_verdict replicas_judge(const struct replicas_view *a, const struct replicas_view *b,
+                                     kv_version *min_index);
 
 #endif

@@ -10,9 +10,9 @@
 #include "lib/verify/replicas_internal.h"
 
 /* Judges the case that `x` has the row and `y` does not. */
-static enum replica_verdict one_has(const struct replica_view *x, const struct replica_view *y,
-                                    enum replica_verdict ask_x, enum replica_verdict ask_y,
-                                    kv_version *min_index)
+static enum replicas_verdict one_has(const struct replicas_view *x, const struct replicas_view *y,
+                                     enum replicas_verdict ask_x, enum replicas_verdict ask_y,
+                                     kv_version *min_index)
 {
     if (x->row.version > y->index) { /* `y` has not applied the write yet */
         *min_index = x->row.version;
@@ -25,9 +25,9 @@ static enum replica_verdict one_has(const struct replica_view *x, const struct r
 }
 
 /* Judges the case that both have the row, and `newer` has the higher version. */
-static enum replica_verdict newer_has(const struct replica_view *newer,
-                                      const struct replica_view *older, enum replica_verdict ask,
-                                      kv_version *min_index)
+static enum replicas_verdict newer_has(const struct replicas_view *newer,
+                                       const struct replicas_view *older, enum replicas_verdict ask,
+                                       kv_version *min_index)
 {
     if (newer->row.version <= older->index)
         return REPLICAS_DIFFER;
@@ -48,8 +48,8 @@ const char *replicas_difference(const struct row *a, const struct row *b)
     return a->lease != b->lease ? "the leases" : nullptr;
 }
 
-enum replica_verdict replicas_judge(const struct replica_view *a, const struct replica_view *b,
-                                    kv_version *min_index)
+enum replicas_verdict replicas_judge(const struct replicas_view *a, const struct replicas_view *b,
+                                     kv_version *min_index)
 {
     *min_index = 0;
     if (!a->there && !b->there)

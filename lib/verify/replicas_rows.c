@@ -29,7 +29,7 @@ enum {
 
 struct walk {
     struct replicas *r;
-    const struct replica *a, *b;
+    const struct queried_node *a, *b;
     char *behind;  /* the cursor at which both nodes continue; NULL at the first key */
     uint64_t size; /* number of keys in the next range */
     bool done;
@@ -40,7 +40,7 @@ struct walk {
 
 /* ---- reading ---- */
 
-static int unreadable(struct replicas *r, const struct replica *node, const struct err *err)
+static int unreadable(struct replicas *r, const struct queried_node *node, const struct err *err)
 {
     replicas_tell(r, FINDING_UNKNOWN, "the rows of %s cannot be read: %s", node->node.name,
                   err->text);
@@ -56,7 +56,7 @@ static void target_begin(struct buf *out, uint64_t limit, kv_version min_index)
 }
 
 /* Sends a GET for `target` with retries, and releases `target`. */
-static int ask(struct replicas *r, const struct replica *node, struct buf *target,
+static int ask(struct replicas *r, const struct queried_node *node, struct buf *target,
                struct slice *body)
 {
     struct err err = {};
@@ -78,7 +78,7 @@ static void target_go_on(const struct walk *w, struct buf *target)
 }
 
 /* Reads the digest of the next `w->size` keys. */
-static int read_sum(struct walk *w, const struct replica *node, kv_version min_index,
+static int read_sum(struct walk *w, const struct queried_node *node, kv_version min_index,
                     struct api_page_sum *sum)
 {
     struct buf target;
@@ -93,7 +93,7 @@ static int read_sum(struct walk *w, const struct replica *node, kv_version min_i
     return code;
 }
 
-static int read_page(struct walk *w, const struct replica *node, struct buf *target,
+static int read_page(struct walk *w, const struct queried_node *node, struct buf *target,
                      struct api_page *page)
 {
     struct slice body;
@@ -104,7 +104,7 @@ static int read_page(struct walk *w, const struct replica *node, struct buf *tar
     return code;
 }
 
-static int read_rows(struct walk *w, const struct replica *node, kv_version min_index,
+static int read_rows(struct walk *w, const struct queried_node *node, kv_version min_index,
                      struct api_page *page)
 {
     struct buf target;
@@ -114,7 +114,7 @@ static int read_rows(struct walk *w, const struct replica *node, kv_version min_
 }
 
 /* Reads one key by a prefix scan, in which that key comes first if it exists. */
-static int read_key(struct walk *w, const struct replica *node, struct slice key,
+static int read_key(struct walk *w, const struct queried_node *node, struct slice key,
                     kv_version min_index, struct api_page *page)
 {
     struct buf target;
@@ -130,9 +130,9 @@ static struct slice key_of(const struct api_item *item)
     return slice_of(item->key.data, item->key.len);
 }
 
-static struct replica_view view_of(const struct api_page *page, const struct api_item *item)
+static struct replicas_view view_of(const struct api_page *page, const struct api_item *item)
 {
-    struct replica_view v = {.index = page->index};
+    struct replicas_view v = {.index = page->index};
     if (item) {
         v.there = true;
         v.row = (struct row){.value = slice_of(item->value.data, item->value.len),
@@ -145,7 +145,7 @@ static struct replica_view view_of(const struct api_page *page, const struct api
     return v;
 }
 
-static void describe(const struct replica_view *v, const struct replica *x, struct buf *out)
+static void describe(const struct replicas_view *v, const struct queried_node *x, struct buf *out)
 {
     if (v->there)
         (void)buf_printf(out, "%s has version %" PRIu64 " (%zu bytes) as of version %" PRIu64,
@@ -154,8 +154,8 @@ static void describe(const struct replica_view *v, const struct replica *x, stru
         (void)buf_printf(out, "%s does not have it as of version %" PRIu64, x->node.name, v->index);
 }
 
-static void differs(struct walk *w, struct slice key, const struct replica_view *a,
-                    const struct replica_view *b)
+static void differs(struct walk *w, struct slice key, const struct replicas_view *a,
+                    const struct replicas_view *b)
 {
     struct buf text;
     if (++w->differing > TOLD_MAX)
@@ -177,13 +177,13 @@ static void differs(struct walk *w, struct slice key, const struct replica_view 
 }
 
 /* Rereads the key from one node or the other until the two responses are comparable. */
-static int key_compare(struct walk *w, struct slice key, struct replica_view a,
-                       struct replica_view b)
+static int key_compare(struct walk *w, struct slice key, struct replicas_view a,
+                       struct replicas_view b)
 {
     struct api_page again_a = {}, again_b = {};
     kv_version min_index;
     int code = 0;
-    enum replica_verdict v = replicas_judge(&a, &b, &min_index);
+    enum replicas_verdict v = replicas_judge(&a, &b, &min_index);
     for (unsigned asked = 0; code == 0 && v >= REPLICAS_ASK_A && asked < ASKED_MAX; asked++) {
         bool first = v == REPLICAS_ASK_A;
         struct api_page *page = first ? &again_a : &again_b;
@@ -303,7 +303,7 @@ static int rows_compare(struct walk *w)
     return code;
 }
 
-int replicas_rows(struct replicas *r, const struct replica *a, const struct replica *b)
+int replicas_rows(struct replicas *r, const struct queried_node *a, const struct queried_node *b)
 {
     struct walk w = {.r = r, .a = a, .b = b, .size = LIMIT_PAGE_ITEMS};
     int code = 0;

@@ -195,7 +195,7 @@ def fragments(endpoint):
 
 
 def separate(endpoint, url):
-    """The writes are concurrent, so that one turn has several revisions, and of several sizes and kinds."""
+    """The writes are concurrent, so that one iteration has several revisions, and of several sizes and kinds."""
     store, stream = Store(endpoint), Stream(Store(endpoint))
     first = min(store.put(b"e/old") for _ in range(5))
     began = stream.create(**prefix(b"e")).header.revision

@@ -114,7 +114,7 @@ grpc_coordination() { # WHAT ARGUMENT…
     grpc_calls garbled bundled "${grpc[@]}"
 }
 
-@test "bounds: a turn copies 16 MiB from the read cache, however many reads are due" {
+@test "bounds: an iteration copies 16 MiB from the read cache, however many reads are due" {
     start_speaking node1
     grpc_calls burst "${grpc[0]}"
     run curl -s "$(url_of node1)/metrics"

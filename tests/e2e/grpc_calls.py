@@ -196,7 +196,7 @@ def together(address):
 
 
 def burst(address):
-    """400 reads of a value that the cache has become due in one turn."""
+    """400 reads of a value that the cache has become due in one iteration."""
     kv, line = Client(address), Frames(address)
     kv.Put(key=b"k", value=bytes(100000))
     index = kv.Get(key=b"k").index

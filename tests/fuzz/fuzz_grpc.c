@@ -130,7 +130,7 @@ static void ignore(void *)
 {
 }
 
-/* The server ends connections behind this: another turn tells. */
+/* The server ends connections behind this: another iteration tells. */
 static void look(void *)
 {
     came |= grpc_server_connections(server) > 0;
@@ -152,7 +152,7 @@ static void start(void)
     FUZZ_CHECK(loop_new(&loop, nullptr) == 0);
     FUZZ_CHECK(grpc_server_start(loop, &options, &server, nullptr) == 0);
     FUZZ_CHECK((again = loop_wake_new(loop, ignore, nullptr)) != nullptr);
-    loop_every_turn(loop, look, nullptr);
+    loop_every_iteration(loop, look, nullptr);
 }
 
 static void say(int fd, const void *bytes, size_t len)

@@ -157,7 +157,7 @@ static inline void sample_common_arguments(struct api_request *q)
     static const struct api_fence fences[] = {{BYTES("f"), 6}, {BYTES("g"), 7}};
     q->timeout_ms = 8;
     q->caller.who = (struct identity){9, 10};
-    q->etcd_limits = q->segment.given = true;
+    q->via_etcd = q->segment.given = true;
     memcpy(&q->session, &session, sizeof(session));
     memcpy(&q->read, &read, sizeof(read));
     q->segment.start = slice_str("segment");

@@ -11,7 +11,7 @@
 
 #include "tests/library/library.h"
 
-enum { LASTING_TTL_MS = 60000, TURN_TTL_MS = 10000, TURN_US = 100 * 1000 };
+enum { LASTING_TTL_MS = 60000, TURN_TTL_MS = 10000, ITERATION_US = 100 * 1000 };
 
 static int directory;
 
@@ -54,7 +54,7 @@ static void take_turn(raftkv *kv)
     raftkv_options_fence(fence, TEXT("turn"), raftkv_lock_token(lock));
     note_turn(lock);
     raftkv_add(kv, TEXT("count"), 1, fence, nullptr);
-    usleep(TURN_US);
+    usleep(ITERATION_US);
     note_turn(lock);
     raftkv_options_free(fence);
     raftkv_lock_free(lock);
@@ -91,7 +91,7 @@ void test_lasting(void)
     must(raftkv_lock_acquire(kv, TEXT("library"), nullptr, 0, LASTING_TTL_MS, 0, &lock) ==
          RAFTKV_OK);
     must(pthread_create(&copier, nullptr, copy_events, watch) == 0);
-    for (; faccessat(directory, "stop", F_OK, 0) != 0; usleep(TURN_US))
+    for (; faccessat(directory, "stop", F_OK, 0) != 0; usleep(ITERATION_US))
         take_turn(kv);
     gives(raftkv_lock_release(lock), OK);
     pthread_join(copier, nullptr);

@@ -88,9 +88,9 @@ void rig_tick(struct rig *r, raft_id id)
     rig_check(&r->nodes[id]);
 }
 
-void rig_turn(struct rig *r, raft_id id)
+void rig_iterate(struct rig *r, raft_id id)
 {
-    replica_turn(r->nodes[id].replica, r->now_us, r->wall_ms + r->now_us / 1000);
+    replica_iterate(r->nodes[id].replica, r->now_us, r->wall_ms + r->now_us / 1000);
     rig_check(&r->nodes[id]);
 }
 
@@ -117,8 +117,8 @@ static bool settle_node(struct rig *r, struct rig_node *n)
     for (size_t i = 0; !n->hold.snapshots && i < n->sending_count; i++) {
         moved |= rig_snapshot_send(n, i);
     }
-    if (!n->hold.turn) {
-        rig_turn(r, n->id);
+    if (!n->hold.iteration) {
+        rig_iterate(r, n->id);
     }
     return moved || (!n->hold.disk && n->write_count > 0) ||
            (!n->hold.machine && n->work_count > 0) || (!n->hold.log_reads && n->log_read_count > 0);

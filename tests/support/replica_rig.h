@@ -140,7 +140,7 @@ struct rig_node {
     bool started; /* once: it may have spoken to somebody */
     bool paused;  /* no time, no messages, no completions */
     struct {
-        bool disk, machine, results, log_reads, install, snapshots, turn;
+        bool disk, machine, results, log_reads, install, snapshots, iteration;
     } hold;
 
     struct rig_disk disk;
@@ -225,7 +225,7 @@ void rig_settle(struct rig *r);
 void rig_sleep(struct rig *r, uint64_t us); /* the clock only */
 void rig_run(struct rig *r, uint64_t us);   /* ticks when they are due, settling */
 void rig_tick(struct rig *r, raft_id id);
-void rig_turn(struct rig *r, raft_id id);
+void rig_iterate(struct rig *r, raft_id id);
 /* Time passes for this node until it leads and its first entry is committed. */
 void rig_elect(struct rig *r, raft_id id);
 raft_id rig_leader(struct rig *r); /* of the highest term; 0: none */

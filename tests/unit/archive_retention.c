@@ -375,7 +375,7 @@ static bool random_run_keeps_period(struct prng *random)
         const struct line *l = inventory.lines;
         if (l->damage.code != 0 || l->window_count == 0)
             return false;
-        const struct window *w = &l->windows[l->window_count - 1];
+        const struct recovery_window *w = &l->windows[l->window_count - 1];
         const uint64_t from_ms = w->bases.at->latest_ms;
         if (w->last != world.index || w->logs.count == 0 ||
             (from_ms > began_ms && from_ms + policy.keep_ms > world.now_ms))

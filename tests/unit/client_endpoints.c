@@ -399,7 +399,7 @@ static void a_cluster_without_a_leader_is_left(void)
     CHECK_EQ(client_read(client, "/status", &reply, &err), 0);
     CHECK_EQ(client_read(client, "/status", &reply, &err), 0);
     CHECK(header_of(first, 1, "RaftKV-Cluster", "ffeeddccbbaa99887766554433221100"));
-    client_turn(client);
+    client_rotate_endpoint(client);
     CHECK_EQ(client_read(client, "/status", &reply, &err), 0);
     CHECK(header_of(other, 0, "RaftKV-Cluster", ""));
     end();

@@ -429,7 +429,7 @@ static void another_cluster_is_left(void)
     begin_with(endpoints, 3000);
     CHECK_EQ(put("k"), 0);
     CHECK(header_is(0, "RaftKV-Cluster", "")); /* it knows none yet */
-    client_turn(client);
+    client_rotate_endpoint(client);
     CHECK_EQ(put("k"), 0);
     CHECK_EQ(reply.sends, 2);
     CHECK(header_is(1, "RaftKV-Cluster", id));

@@ -84,7 +84,7 @@ static void conflict_lasts(void)
     heal_snapshot_installed(me, LEADER, &none); /* one that had begun before the conflict */
     CHECK_EQ(stored_need(), REPAIR_CONFLICT);
     replica_digests_forget(me->replica); /* as that installation does */
-    heal_turn(me);
+    heal_iterate(me);
     CHECK(replica_diverged(me->replica));
     finish();
 }
@@ -220,7 +220,7 @@ static void leaders_draw_nonces(void)
     for (size_t i = 0; i < 3; i++) {
         struct member *me = begin(3);
         set_replica(rig_replica(w.rig, LEADER));
-        heal_turn(me);
+        heal_iterate(me);
         drawn[i] = me->healing->terms;
         CHECK_EQ(count_files(LOG_TERMS_NAME), 1);
         finish();
@@ -234,7 +234,7 @@ static void leader_leaves_earlier_terms(void)
     struct member *me = begin(3);
     me->healing->terms = history(term_now() - 1, 0); /* its own first entry is not committed yet */
     set_replica(rig_replica(w.rig, LEADER));
-    heal_turn(me);
+    heal_iterate(me);
     CHECK_EQ(me->healing->terms.runs[0].nonce, 0);
     finish();
 }

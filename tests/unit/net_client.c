@@ -94,7 +94,7 @@ static struct result *call(struct http_call c)
     outcomes[0] = (struct result){.done = false};
     f.left = 1;
     http_client_call(f.client, &c, on_done, &outcomes[0]);
-    is_u64(http_client_pending(f.client), 1, "not before the loop turns");
+    is_u64(http_client_pending(f.client), 1, "not before the loop iterates");
     loop_run(f.loop);
     return &outcomes[0];
 }
@@ -695,7 +695,7 @@ static void test_until(void)
     struct loop_timer *wait = loop_timer_new(f.loop, on_stop, nullptr);
     outcomes[0] = outcomes[1] = (struct result){.done = false};
     struct http_pending *first = http_client_call(f.client, &c, on_done, &outcomes[0]);
-    ok(!http_client_sent(first), "not sent before the loop turns");
+    ok(!http_client_sent(first), "not sent before the loop iterates");
     for (int i = 0; i < 2000 && !http_client_sent(first); i++) {
         loop_timer_at(wait, clock_now_us() + 5000);
         loop_run(f.loop);

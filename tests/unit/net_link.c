@@ -253,7 +253,7 @@ static void silence_is_unknown(void)
 {
     static const struct fake_step silence = {.act = FAKE_SILENT};
     struct link_request q = begin(&silence, 1);
-    loop_every_turn(rig.loop, shorten_once_sent, nullptr);
+    loop_every_iteration(rig.loop, shorten_once_sent, nullptr);
     ask(&q);
     CHECK(rig.verdict == LINK_UNKNOWN && rig.code == ERR_TIMEOUT);
     end();

@@ -15,9 +15,9 @@ struct fixture {
     struct loop *loop;
     struct loop_timer *timers[TIMERS];
     uint64_t due_us[TIMERS];
-    unsigned fired, early, turns, expected_order;
+    unsigned fired, early, iterations, expected_order;
     bool order_kept;
-    unsigned turns_at_fire;
+    unsigned iterations_at_fire;
 };
 
 static struct fixture f;
@@ -101,11 +101,11 @@ static void test_timer_off(void)
 
 /* What a timer causes is handed out before the loop waits again: without that, the wait of this
  * test would last until the second timer. */
-static void on_count_turn(void *)
+static void on_count_iteration(void *)
 {
-    f.turns++;
-    if (f.fired && f.turns_at_fire == 0) {
-        f.turns_at_fire = f.turns;
+    f.iterations++;
+    if (f.fired && f.iterations_at_fire == 0) {
+        f.iterations_at_fire = f.iterations;
         loop_stop(f.loop);
     }
 }
@@ -113,15 +113,15 @@ static void on_count_turn(void *)
 static void test_hook_after_timer(void)
 {
     begin();
-    loop_every_turn(f.loop, on_count_turn, nullptr);
+    loop_every_iteration(f.loop, on_count_iteration, nullptr);
     struct loop_timer *first = loop_timer_new(f.loop, on_never, nullptr);
     struct loop_timer *late = loop_timer_new(f.loop, stop, nullptr);
     uint64_t now_us = clock_now_us();
     loop_timer_at(first, now_us + 5000);
     loop_timer_at(late, now_us + 5000000);
     loop_run(f.loop);
-    ok(f.turns_at_fire > 0 && clock_now_us() - now_us < 4000000,
-       "the hook of the turn ran at once after the timer");
+    ok(f.iterations_at_fire > 0 && clock_now_us() - now_us < 4000000,
+       "the hook of the iteration ran at once after the timer");
     loop_timer_free(first);
     loop_timer_free(late);
     loop_free(f.loop);
@@ -135,7 +135,7 @@ static void on_stage(void *argument)
     if (stage != f.expected_order)
         f.order_kept = false;
     f.expected_order = (f.expected_order + 1) % 3;
-    if (stage == 2 && ++f.turns < 5)
+    if (stage == 2 && ++f.iterations < 5)
         loop_again(f.loop);
     else if (stage == 2)
         loop_stop(f.loop);
@@ -147,13 +147,13 @@ static void test_hook_order(void)
     static unsigned stages[] = {0, 1, 2};
     loop_hook_add(f.loop, LOOP_LAST, on_stage, &stages[2]);
     loop_hook_add(f.loop, LOOP_FIRST, on_stage, &stages[0]);
-    loop_every_turn(f.loop, on_stage, &stages[1]);
+    loop_every_iteration(f.loop, on_stage, &stages[1]);
     loop_hook_add(f.loop, LOOP_FIRST, on_never, nullptr);
     loop_hook_remove(f.loop, LOOP_FIRST, on_never, nullptr);
     loop_again(f.loop);
     loop_run(f.loop);
-    ok(f.order_kept, "first, turn, last");
-    is_u64(f.turns, 5, "five turns without waiting for anything");
+    ok(f.order_kept, "first, iterate, last");
+    is_u64(f.iterations, 5, "five iterations without waiting for anything");
     is_u64(f.fired, 0, "a removed hook does not run");
     loop_free(f.loop);
 }
@@ -162,7 +162,7 @@ enum { MANY_HOOKS = 100 };
 
 static void add_next_hook(void *unused)
 {
-    if (++f.turns < MANY_HOOKS)
+    if (++f.iterations < MANY_HOOKS)
         loop_hook_add(f.loop, LOOP_LAST, add_next_hook, unused);
     else
         loop_stop(f.loop);
@@ -175,7 +175,7 @@ static void test_many_hooks(void)
     loop_hook_add(f.loop, LOOP_LAST, add_next_hook, nullptr);
     loop_again(f.loop);
     loop_run(f.loop);
-    is_u64(f.turns, MANY_HOOKS, "a stage takes any number of hooks, also while it runs");
+    is_u64(f.iterations, MANY_HOOKS, "a stage takes any number of hooks, also while it runs");
     loop_free(f.loop);
 }
 

@@ -406,7 +406,7 @@ static void test_refused_appends(void)
     for (int i = 0; i < APPENDS; i++)
         send_type(RAFT_APPEND, STRANGER);
     send_type(RAFT_HEARTBEAT, PEER);
-    f.wanted = UINT32_MAX; /* the one reply comes behind what is told in the next turn */
+    f.wanted = UINT32_MAX; /* the one reply comes behind what is told in the next iteration */
     f.stop_at_reply = true;
     loop_run(f.loop);
     is_u64(f.failed_appends, APPENDS, "every append that was not sent is told of");

@@ -49,7 +49,7 @@ static bool is_member(void *, const struct http_request *r)
     return slice_compare(r->path, slice_str("/member")) == 0;
 }
 
-static void turn_ends(void *)
+static void iteration_ends(void *)
 {
     loop_stop(f.loop);
 }
@@ -95,7 +95,7 @@ static void begin(unsigned threads, unsigned connections_max)
                                                 .member = is_member,
                                                 .handle = handle};
     REQUIRE(http_server_start(f.loop, &options, &f.server, nullptr) == 0);
-    loop_hook_add(f.loop, LOOP_LAST, turn_ends, nullptr);
+    loop_hook_add(f.loop, LOOP_LAST, iteration_ends, nullptr);
 }
 
 static void end(void)
@@ -160,10 +160,10 @@ static int connect_client(SSL *ssl)
 /* Runs the loop until a request is handled or the connection is closed. Returns the iterations. */
 static unsigned settle(void)
 {
-    unsigned turns = 0;
-    for (; f.handled == 0 && http_server_connections(f.server) > 0; turns++)
+    unsigned iterations = 0;
+    for (; f.handled == 0 && http_server_connections(f.server) > 0; iterations++)
         turn();
-    return turns;
+    return iterations;
 }
 
 static void update_keys(SSL *ssl, unsigned count)
@@ -280,7 +280,8 @@ static void members_pass_the_queue(void)
     gather(crowd);
     url_format_tls("127.0.0.1", http_server_port(f.server), url, sizeof(url));
     peer_transport_address(transport, 1, url);
-    CHECK(peer_transport_probe(transport, 1, (struct http_header){"Probe", "1"}, ignore, nullptr));
+    CHECK(peer_transport_probe_link(transport, 1, (struct http_header){"Probe", "1"}, ignore,
+                                    nullptr));
     while (f.handled < 1)
         turn();
     CHECK(strcmp(f.path, "/raft/hello") == 0);
@@ -362,7 +363,7 @@ static void members_keep_overflow_slots(void)
         gather(crowd);
         if (rows[i].threads > 0) {
             pthread_mutex_lock(&f.tls->mutex);
-            for (int turns = 0; turns < CROWD; turns++)
+            for (int iterations = 0; iterations < CROWD; iterations++)
                 turn();
             pthread_mutex_unlock(&f.tls->mutex);
         }

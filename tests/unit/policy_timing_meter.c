@@ -19,10 +19,11 @@ static unsigned probe_for(struct path path, uint64_t time_us)
     unsigned probes = 0;
     for (const uint64_t until_us = now_us + time_us; meter.due_us < until_us; probes++) {
         const uint64_t took_us = meter.probes_small ? path.small_us : path.large_us;
-        const struct probe_result r = {.outcome = took_us > 0 ? PROBE_ANSWERED : PROBE_SILENT,
-                                       .took_us = took_us > 0 ? took_us : 2 * SECOND,
-                                       .leads = path.leads,
-                                       .full = path.full};
+        const struct link_probe_result r = {.outcome = took_us > 0 ? LINK_PROBE_ANSWERED
+                                                                   : LINK_PROBE_SILENT,
+                                            .took_us = took_us > 0 ? took_us : 2 * SECOND,
+                                            .leads = path.leads,
+                                            .full = path.full};
         now_us = meter.due_us + r.took_us;
         link_meter_note(&meter, &r, now_us);
     }
@@ -65,7 +66,9 @@ static void one_lost_probe_means_nothing(void)
     begin();
     for (int i = 0; i < 5; i++) {
         link_meter_note(
-            &meter, &(struct probe_result){.outcome = PROBE_SILENT, .took_us = 2 * SECOND}, now_us);
+            &meter,
+            &(struct link_probe_result){.outcome = LINK_PROBE_SILENT, .took_us = 2 * SECOND},
+            now_us);
         CHECK_EQ(meter.state, LINK_WORKS);
         probe_for(quick, MS / 2);
         CHECK_EQ(meter.state, LINK_WORKS);
@@ -96,8 +99,8 @@ static uint64_t round_trip_with_losses(unsigned nth)
 {
     begin();
     for (unsigned i = 1; i <= 3 * LINK_SAMPLES; i++)
-        link_meter_note(&meter, &(struct probe_result){.took_us = i % nth == 0 ? 200 * MS : MS},
-                        now_us);
+        link_meter_note(
+            &meter, &(struct link_probe_result){.took_us = i % nth == 0 ? 200 * MS : MS}, now_us);
     return link_meter_round_trip_us(&meter);
 }
 
@@ -122,7 +125,8 @@ static void rate_rises_quickly_and_falls_slowly(void)
 static void refusals_are_not_repeated_at_once(void)
 {
     begin();
-    link_meter_note(&meter, &(struct probe_result){.outcome = PROBE_REFUSED, .full = true}, now_us);
+    link_meter_note(
+        &meter, &(struct link_probe_result){.outcome = LINK_PROBE_REFUSED, .full = true}, now_us);
     CHECK(meter.state == LINK_DOWN && meter.due_us >= now_us + SECOND);
 }
 

@@ -19,7 +19,7 @@ static struct rig *leader_with(struct replica_options options)
     return r;
 }
 
-/* Returns how many entries the turn after `count` writes has proposed. */
+/* Returns how many entries the iteration after `count` writes has proposed. */
 static uint64_t proposes(struct rig *r, int count)
 {
     raft_index before = raft_last_index(rig_core(r, 1));
@@ -27,7 +27,7 @@ static uint64_t proposes(struct rig *r, int count)
     for (int i = 0; i < count; i++) {
         rig_write(r, 1, (struct rig_write){.key = "k", .value_bytes = 10});
     }
-    rig_turn(r, 1);
+    rig_iterate(r, 1);
     return raft_last_index(rig_core(r, 1)) - before;
 }
 
@@ -86,7 +86,7 @@ static void put_many(struct rig *r, int count, size_t bytes)
     for (int i = 0; i < count; i++) {
         rig_write(r, 1, (struct rig_write){.key = "k", .value_bytes = bytes});
     }
-    rig_turn(r, 1);
+    rig_iterate(r, 1);
 }
 
 static const struct raft_message *append_to(struct rig *r, raft_id to, size_t n)
@@ -187,7 +187,7 @@ static void one_entry_always_fits(void)
     rig_write(r, 1, (struct rig_write){.key = "k", .value_bytes = 10});
     rig_write(r, 1, (struct rig_write){.key = "k", .value_bytes = 5000});
     rig_write(r, 1, (struct rig_write){.key = "k", .value_bytes = 10});
-    rig_turn(r, 1);
+    rig_iterate(r, 1);
     check_run(r, 2, 3, 3);
     rig_free(r);
 }
@@ -212,13 +212,13 @@ static void one_burst_between_ticks(void)
 
     for (size_t sent = 1; sent <= 6; sent++) {
         if (sent == 2) {
-            rig_tick(r, 1); /* ends the turn of the proposal */
+            rig_tick(r, 1); /* ends the iteration of the proposal */
         }
         if (sent > 1) {
             CHECK_EQ(replica_wake_us(rig_replica(r, 1)), 0);
             rig_tick(r, 1);
         }
-        rig_turn(r, 1);
+        rig_iterate(r, 1);
         check_run(r, 2, sent, 3);
         check_run(r, 3, sent, 3);
     }

@@ -648,7 +648,7 @@ static void obstacles_are_named(void)
 static bool follower_is_writable(struct rig *r, struct health_view *leader)
 {
     struct health_view follower;
-    health_turn(leader, r->now_us);
+    health_iterate(leader, r->now_us);
     health_init(&follower, rig_replica(r, 2), 2, RIG_ELECTION);
     health_told(&follower, &leader->troubles);
     struct health_verdict v = health_judge(&follower, &(struct health_facts){}, r->now_us);

@@ -85,7 +85,7 @@ static void begin_building(struct rig *r)
     submit(r, "index n k - number");
     rig_settle(r);
     REQUIRE(rig_evaluate_one(r, 1) && rig_result_one(r, 1));
-    rig_turn(r, 1);
+    rig_iterate(r, 1);
     rig_settle(r);
     REQUIRE(steps_in_log(r, 1) == 1);
 }

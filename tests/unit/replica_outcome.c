@@ -35,13 +35,13 @@ static void refused_now(struct rig *r, raft_id id, bool forwarded, int code, con
     struct rig_request *q;
     raft_index last;
 
-    rig_turn(r, id);
+    rig_iterate(r, id);
     last = raft_last_index(rig_core(r, id));
     q = rig_write(r, id, (struct rig_write){.key = "k", .value = "v", .forwarded = forwarded});
 
     CHECK_EQ(q->route, REPLICA_REFUSE);
     check_refused(q, code, message);
-    rig_turn(r, id);
+    rig_iterate(r, id);
     CHECK_EQ(raft_last_index(rig_core(r, id)), last);
 }
 
@@ -280,9 +280,9 @@ static void shutting_down(void)
     rig_free(r);
 }
 
-/* ---- refused by the core, at the end of the turn ---- */
+/* ---- refused by the core, at the end of the iteration ---- */
 
-static void leadership_lost_before_the_turn(void)
+static void leadership_lost_before_the_iteration(void)
 {
     struct rig *r = rig_new((struct rig_plan){.alone = true});
     struct rig_request *q;
@@ -293,7 +293,7 @@ static void leadership_lost_before_the_turn(void)
     rig_feed(r, (struct raft_message){.type = RAFT_HEARTBEAT, .from = 2, .to = 1, .term = 5}, 0, 0,
              0);
     CHECK_EQ(q->answers, 0);
-    rig_turn(r, 1);
+    rig_iterate(r, 1);
     check_refused(q, ERR_NO_LEADER, "no longer the leader");
     rig_free(r);
 }
@@ -306,7 +306,7 @@ static void handed_over_before_the_turn(void)
     rig_lead(r);
     q = rig_put(r, 1, "k", "v");
     CHECK_EQ(replica_transfer(rig_replica(r, 1), 2, r->now_us, nullptr), 0);
-    rig_turn(r, 1);
+    rig_iterate(r, 1);
     check_refused(q, ERR_NO_LEADER, "being transferred");
     rig_free(r);
 }
@@ -322,7 +322,7 @@ static void too_many_uncommitted(void)
     rig_lead(r);
     for (int i = 0; i < 3; i++) {
         q[i] = rig_put(r, 1, "k", "v");
-        rig_turn(r, 1);
+        rig_iterate(r, 1);
     }
     check_refused(q[2], ERR_OVERLOADED, "waiting to be committed");
     CHECK_EQ(q[0]->answers + q[1]->answers, 0);
@@ -671,7 +671,7 @@ static void requests_out_of_answers(void)
     }
     q[3] = rig_get(r, 1, "k", REPLICA_LINEARIZABLE); /* dropped with the leadership */
     q[3]->then = write_again;
-    rig_turn(r, 1);
+    rig_iterate(r, 1);
     q[4] = rig_put(r, 1, "k", "v");
     q[4]->then = write_again;
     q[5] = rig_write(r, 1, (struct rig_write){.key = "k", .value = "v", .timeout_us = 1});
@@ -698,7 +698,8 @@ static const struct test_case cases[] = {
     {"refused: told that it is removed", told_that_it_is_removed},
     {"refused: told by a follower that it is removed", told_by_a_follower},
     {"refused: shutting down", shutting_down},
-    {"refused by the core: leadership was lost before the turn", leadership_lost_before_the_turn},
+    {"refused by the core: leadership was lost before the iteration",
+     leadership_lost_before_the_iteration},
     {"refused by the core: leadership is being handed over", handed_over_before_the_turn},
     {"refused by the core: too many entries not committed", too_many_uncommitted},
     {"applied: committed with its own term", committed},

@@ -71,7 +71,7 @@ static void idle_follower_need_not_wait(void)
     rig_free(r);
 }
 
-/* Many that come in one turn ask once. */
+/* Many that come in one iteration ask once. */
 static void share_a_round(void)
 {
     struct rig *r = rig_new((struct rig_plan){.alone = true});
@@ -146,7 +146,7 @@ static void leadership_changes(void)
     rig_feed(r, (struct raft_message){.type = RAFT_HEARTBEAT, .from = 3, .to = 1, .term = 9}, 0, 0,
              0);
     CHECK_EQ(kept->answers, 0);
-    CHECK_EQ(replica_wake_us(rig_replica(r, 1)), 0); /* there must be another turn */
+    CHECK_EQ(replica_wake_us(rig_replica(r, 1)), 0); /* there must be another iteration */
     rig_settle(r);
     REQUIRE(rig_count(r, RAFT_READ_INDEX, 1, 3) == 1);
     p = rig_find(r, RAFT_READ_INDEX, 1, 3);
@@ -765,7 +765,7 @@ static const struct test_case cases[] = {
     {"linearizable: on the leader, after a majority confirmed", on_the_leader},
     {"linearizable: on a follower, when the leader's index is applied", on_a_follower},
     {"linearizable: an idle follower need not wait for a heartbeat", idle_follower_need_not_wait},
-    {"linearizable: reads of one turn share a round", share_a_round},
+    {"linearizable: reads of one iteration share a round", share_a_round},
     {"linearizable: not before the leader's first entry is committed",
      leader_reads_wait_for_its_no_op},
     {"linearizable: leadership changes in between", leadership_changes},

@@ -658,7 +658,7 @@ static void requests_while_switching(void)
     rig_free(r);
 }
 
-/* A write that was taken when this node led, in the turn that ended so. */
+/* A write that was taken when this node led, in the iteration that ended so. */
 static void write_of_a_leader_that_was(void)
 {
     struct rig *r = rig_new((struct rig_plan){.alone = true});
@@ -684,7 +684,7 @@ static void write_of_a_leader_that_was(void)
     r->nodes[1].hold.install = true;
     CHECK_EQ(rig_snapshot_give(r, 1, rig_snapshot_take(other, 1)), 0);
     REQUIRE(r->nodes[1].installing);
-    rig_turn(r, 1);
+    rig_iterate(r, 1);
     CHECK_EQ(q->answers, 1);
     CHECK_EQ(q->answer.code, ERR_NO_LEADER);
     CHECK_EQ(q->answer.outcome, OUTCOME_NOT_APPLIED);
@@ -1017,10 +1017,10 @@ static void complete_before_waiting_write(void)
     struct rig *r = rig_new((struct rig_plan){});
     rig_elect(r, 1);
     const struct replica *leader = r->nodes[1].replica;
-    r->nodes[1].hold.turn = true;
+    r->nodes[1].hold.iteration = true;
     const uint64_t stamp_ms = rig_put(r, 1, "k", "v")->replica.wall_ms;
     CHECK_EQ(replica_logged_until_ms(leader, r->now_us + 9000, UINT64_MAX), stamp_ms);
-    r->nodes[1].hold.turn = false;
+    r->nodes[1].hold.iteration = false;
     rig_settle(r);
     CHECK_EQ(replica_logged_until_ms(leader, r->now_us + 9000, stamp_ms + 5), stamp_ms + 5);
     rig_free(r);

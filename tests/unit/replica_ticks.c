@@ -135,10 +135,10 @@ static void put_cache(struct rig *r, uint32_t sets)
 static void commit_after(struct rig *r, uint64_t us)
 {
     r->nodes[2].hold.disk = r->nodes[3].hold.disk = true;
-    r->nodes[1].hold.turn = false;
+    r->nodes[1].hold.iteration = false;
     rig_run(r, us);
     r->nodes[2].hold.disk = r->nodes[3].hold.disk = false;
-    r->nodes[1].hold.turn = true;
+    r->nodes[1].hold.iteration = true;
     rig_settle(r);
 }
 

@@ -177,13 +177,14 @@ static void short_terms_double_the_wait(void)
 static void failed_transfers_double_the_wait(void)
 {
     struct rig *r = zoned();
-    r->nodes[1].hold.turn = true; /* so that the link can be cut as soon as a transfer begins */
+    r->nodes[1].hold.iteration =
+        true; /* so that the link can be cut as soon as a transfer begins */
     for (unsigned i = 0; i < 3; i++) {
         uint64_t began_us = r->now_us, wait_us = ((uint64_t)STEADY << i) * RIG_ELECTION;
         while (attempts(r) == i) {
             CHECK(r->now_us < began_us + 2 * wait_us);
             rig_run(r, RIG_HEARTBEAT);
-            rig_turn(r, 1);
+            rig_iterate(r, 1);
         }
         CHECK(r->now_us + RIG_ELECTION >= began_us + wait_us); /* a round may have begun earlier */
         rig_cut(r, 3, true);

@@ -27,7 +27,7 @@ static void test_writes(void)
         {API_DELETE, .key = slice_str("k"), .session = {"client", 1, true, 33},
          .condition = {CONDITION_VERSION, 9}},
         {API_BATCH, .session = {.client = "c", .seq = 5}, .batch = {batch.writes, 2}},
-        {API_COMMAND, .etcd_limits = true, .command = {&t.command, API_LEASE_RENEW}},
+        {API_COMMAND, .via_etcd = true, .command = {&t.command, API_LEASE_RENEW}},
     };
     buf_init(&sent, BUNDLE_BYTES);
     buf_init(&again, BUNDLE_BYTES);
@@ -39,8 +39,7 @@ static void test_writes(void)
     for (size_t i = 0; i < sizeof(writes) / sizeof(writes[0]); i++) {
         const struct api_request *w = &writes[i];
         must(bundle_write_next(&rest, &q, &storage));
-        ok(q.op == w->op && q.etcd_limits == w->etcd_limits &&
-               q.caller.who.user == w->caller.who.user &&
+        ok(q.op == w->op && q.via_etcd == w->via_etcd && q.caller.who.user == w->caller.who.user &&
                q.caller.who.credential == w->caller.who.credential &&
                strcmp(q.session.client, w->session.client) == 0 &&
                q.session.seq == w->session.seq && q.session.since == w->session.since,

@@ -136,7 +136,7 @@ static void test_switch(void)
     store_file_stop(&file);
     former_release.newer = nullptr;
     char *path = data_dir_join(file.dir, "kv.1.db");
-    sq_format_probe(path, &former_release, &empty, &err);
+    sq_format_check_header(path, &former_release, &empty, &err);
     has_str(err.text, "format 3 is newer", "a program of format 2 refuses it");
     mem_free(path);
     end();

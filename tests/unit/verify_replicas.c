@@ -12,14 +12,14 @@
 
 /* ---- two views ---- */
 
-static struct replica_view none(uint64_t index)
+static struct replicas_view none(uint64_t index)
 {
-    return (struct replica_view){.index = index};
+    return (struct replicas_view){.index = index};
 }
 
-static struct replica_view row(uint64_t index, uint64_t version, const char *value)
+static struct replicas_view row(uint64_t index, uint64_t version, const char *value)
 {
-    return (struct replica_view){
+    return (struct replicas_view){
         .index = index, .there = true, .row = {.version = version, .value = slice_str(value)}};
 }
 
@@ -27,8 +27,8 @@ static void test_judge(void)
 {
     const struct {
         const char *name;
-        struct replica_view a, b;
-        enum replica_verdict verdict;
+        struct replicas_view a, b;
+        enum replicas_verdict verdict;
         uint64_t min_index;
     } cases[] = {
         {"nothing", none(5), none(9), REPLICAS_SAME, 0},
@@ -48,7 +48,7 @@ static void test_judge(void)
     };
     for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
         uint64_t min_index = 99;
-        enum replica_verdict v = replicas_judge(&cases[i].a, &cases[i].b, &min_index);
+        enum replicas_verdict v = replicas_judge(&cases[i].a, &cases[i].b, &min_index);
         is_i64(v, cases[i].verdict, "%s", cases[i].name);
         is_u64(min_index, cases[i].min_index, "%s: from where on to ask", cases[i].name);
     }
@@ -68,8 +68,8 @@ static void test_difference(void)
         {{.version = 3, .created = 3, .writes = 1, .lease = 2}, "the leases"},
     };
     for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
-        const struct replica_view a = {.index = 5, .there = true, .row = cases[0].row},
-                                  b = {.index = 9, .there = true, .row = cases[i].row};
+        const struct replicas_view a = {.index = 5, .there = true, .row = cases[0].row},
+                                   b = {.index = 9, .there = true, .row = cases[i].row};
         const char *part = replicas_difference(&a.row, &b.row);
         kv_version min_index;
         is_str(part ? part : "nothing", cases[i].part, "the difference is named");
@@ -86,19 +86,19 @@ struct life {
     uint64_t version[LIFE]; /* at an index; 0: none */
 };
 
-static struct replica_view seen(const struct life *l, uint64_t index)
+static struct replicas_view seen(const struct life *l, uint64_t index)
 {
     return l->version[index] ? row(index, l->version[index], "") : none(index);
 }
 
-static enum replica_verdict settle(const struct life *x, const struct life *y, uint64_t i,
-                                   uint64_t j, struct prng *p, bool *asks_forward)
+static enum replicas_verdict settle(const struct life *x, const struct life *y, uint64_t i,
+                                    uint64_t j, struct prng *p, bool *asks_forward)
 {
-    struct replica_view a = seen(x, i), b = seen(y, j);
+    struct replicas_view a = seen(x, i), b = seen(y, j);
     uint64_t min_index = 0;
-    enum replica_verdict v = replicas_judge(&a, &b, &min_index);
+    enum replicas_verdict v = replicas_judge(&a, &b, &min_index);
     while (v == REPLICAS_ASK_A || v == REPLICAS_ASK_B) {
-        struct replica_view *asked = v == REPLICAS_ASK_A ? &a : &b;
+        struct replicas_view *asked = v == REPLICAS_ASK_A ? &a : &b;
         *asks_forward = *asks_forward && min_index > asked->index && min_index < LIFE;
         if (!*asks_forward)
             break;

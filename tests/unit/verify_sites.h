@@ -123,12 +123,12 @@ static void release_sites(void)
 
 /* ---- state files ---- */
 
-struct replica {
+struct stored_state {
     struct store_file file;
     struct state *state;
 };
 
-static void reopen(struct replica *r)
+static void reopen(struct stored_state *r)
 {
     struct kv_image image;
     if (r->state)
@@ -139,61 +139,61 @@ static void reopen(struct replica *r)
     mem_free(image.sessions);
 }
 
-static void flush(struct replica *r)
+static void flush(struct stored_state *r)
 {
     for (const struct memtable *m; (m = state_freeze(r->state)); state_flushed(r->state, m))
         store_file_flush(&r->file, m);
 }
 
-static const char *files_differ(struct replica replicas[2], struct kv_rig *rig)
+static const char *files_differ(struct stored_state stores[2], struct kv_rig *rig)
 {
     const char *what = nullptr;
     kv_rig_flush(rig);
-    for (struct replica *r = replicas; r < replicas + 2 && !what; r++) {
+    for (struct stored_state *r = stores; r < stores + 2 && !what; r++) {
         flush(r);
         what = store_kv_differs_open(r->file.writer, r->file.reader, rig->map);
         what = what ? what : store_file_unproved(&r->file);
     }
-    return what || digest_equal(replicas[0].file.digest, replicas[1].file.digest) ? what
-                                                                                  : "the digests";
+    return what || digest_equal(stores[0].file.digest, stores[1].file.digest) ? what
+                                                                              : "the digests";
 }
 
 /* One file is flushed only at the marks, and the other is flushed and reopened at random. */
 static void test_files(const struct site *s)
 {
-    struct replica replicas[2] = {};
+    struct stored_state stores[2] = {};
     struct kv_rig rig;
     kv_rig_init(&rig, &state_options_default);
     for (int i = 0; i < 2; i++) {
-        store_file_open(&replicas[i].file);
-        reopen(&replicas[i]);
+        store_file_open(&stores[i].file);
+        reopen(&stores[i]);
     }
     for (const struct mark *m = s->marks; m < s->marks + s->mark_count; m++) {
         while (rig.index < m->index) {
-            struct state *const states[] = {rig.state, replicas[0].state, replicas[1].state};
+            struct state *const states[] = {rig.state, stores[0].state, stores[1].state};
             struct apply_result result;
             rig.index++;
             for (size_t i = 0; i < 3; i++)
                 must(state_apply(states[i], s->log[rig.index], &result, nullptr) == 0);
             if (prng_chance(&prng, 1, 2))
                 continue;
-            flush(&replicas[1]);
+            flush(&stores[1]);
             if (prng_chance(&prng, 1, 10))
-                reopen(&replicas[1]);
+                reopen(&stores[1]);
         }
-        const char *what = files_differ(replicas, &rig);
+        const char *what = files_differ(stores, &rig);
         ok(!what, "%s: the files are intact, and equal the state in memory %s", m->name,
            what ? what : "");
         if (strcmp(m->name, "whole") == 0)
-            ok(store_file_number(&replicas[1].file,
+            ok(store_file_number(&stores[1].file,
                                  "SELECT count(*) FROM (SELECT 1 FROM history UNION ALL "
                                  "SELECT 1 FROM landmarks UNION ALL SELECT 1 FROM large "
                                  "WHERE id NOT IN (SELECT value_id FROM kv))") == 0,
                "the copy has left no events, landmarks or replaced values");
     }
     for (int i = 0; i < 2; i++) {
-        state_free(replicas[i].state);
-        store_file_close(&replicas[i].file);
+        state_free(stores[i].state);
+        store_file_close(&stores[i].file);
     }
     kv_rig_release(&rig);
 }

@@ -1,4 +1,4 @@
-/* archive accept-loss, which moves the border of each unhealthy branch past what is lost. It deletes nothing. */
+/* archive accept-loss, which moves the retention border of each unhealthy branch past what is lost. It deletes nothing. */
 #include <stdio.h>
 
 #include "cmd/raftkv-ctl/archive/subcommands.h"

@@ -39,7 +39,8 @@ static int print_line(struct printer *p, const struct changes_request *request, 
     struct archive *archive = &p->access->archive;
     char from[HISTORY_POINT_TEXT_BYTES], to[HISTORY_POINT_TEXT_BYTES];
     int code = 0;
-    for (const struct window *w = l->windows; code == 0 && w < l->windows + l->window_count; w++) {
+    for (const struct recovery_window *w = l->windows;
+         code == 0 && w < l->windows + l->window_count; w++) {
         if (!archive_changes_overlap(w, request))
             continue;
         ++*windows;
@@ -53,30 +54,30 @@ static int print_line(struct printer *p, const struct changes_request *request, 
 
 /* ---- what the archive lacks of the period ---- */
 
-/* Whether the window has every change up to the point that follows its base. 0 stands for no bound. */
-static bool reaches(const struct window *w, uint64_t to)
+/* Whether the recovery window has every change up to the point that follows its base. 0 stands for no bound. */
+static bool reaches(const struct recovery_window *w, uint64_t to)
 {
     return to > 0 && (history_point_is_time(to) ? history_point_ms(to) <= w->until_ms
                                                 : to <= w->last_version + (w->last - w->versioned));
 }
 
-/* Returns whether the window begins early enough to have every change from the point `from` on. */
-static bool begins_by(const struct window *w, uint64_t from)
+/* Returns whether the recovery window begins early enough to have every change from the point `from` on. */
+static bool begins_by(const struct recovery_window *w, uint64_t from)
 {
     return history_point_is_time(from) ? w->from_ms <= history_point_ms(from)
                                        : w->bases.at->version < from;
 }
 
-/* Sets `omission` if the archive has a gap within the requested period. Without --from, the period
+/* Sets `omission` if the archive has an archive gap within the requested period. Without --from, the period
  * of a branch begins with its first log, so the daily bases before that are no gaps. */
 static void find_gaps(const struct inventory *v, const struct changes_request *request,
                       struct err *omission)
 {
-    const struct window *before = nullptr;
+    const struct recovery_window *before = nullptr;
     for (const struct line *l = v->lines; l < v->lines + v->line_count; l++) {
         if (l > v->lines && !lines_share_branch(l - 1, l))
             before = nullptr;
-        for (const struct window *w = l->windows; w < l->windows + l->window_count; w++) {
+        for (const struct recovery_window *w = l->windows; w < l->windows + l->window_count; w++) {
             if (omission->code == 0 && before && before->last < w->bases.at->index &&
                 !reaches(before, request->to) && !begins_by(w, request->from))
                 err_set(omission, ERR_COMPACTED,
@@ -89,11 +90,11 @@ static void find_gaps(const struct inventory *v, const struct changes_request *r
     }
 }
 
-static bool any_window(const struct inventory *v, bool (*holds)(const struct window *, uint64_t),
-                       uint64_t point)
+static bool any_window(const struct inventory *v,
+                       bool (*holds)(const struct recovery_window *, uint64_t), uint64_t point)
 {
     for (const struct line *l = v->lines; l < v->lines + v->line_count; l++)
-        for (const struct window *w = l->windows; w < l->windows + l->window_count; w++)
+        for (const struct recovery_window *w = l->windows; w < l->windows + l->window_count; w++)
             if (holds(w, point))
                 return true;
     return false;

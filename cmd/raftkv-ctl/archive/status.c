@@ -14,7 +14,7 @@ enum { SKEW_MS = 60000 };
 struct line_report {
     const struct line *line;
     /* The end of the cluster's previous line, if time is missing since then. */
-    const struct window *gap_after;
+    const struct recovery_window *gap_after;
     uint64_t objects, bytes;
     uint32_t keys[ARCHIVE_KEYS_MAX];
     size_t key_count;
@@ -33,7 +33,7 @@ static void add_key(struct line_report *r, uint32_t key)
 }
 
 static void report_init(struct line_report *r, const struct inventory *v, const struct line *l,
-                        const struct window *previous)
+                        const struct recovery_window *previous)
 {
     *r = (struct line_report){.line = l, .is_past = line_damage_is_past(v, l)};
     r->problem.code = line_judge(v, l, &r->problem);
@@ -49,7 +49,7 @@ static void report_init(struct line_report *r, const struct inventory *v, const 
         r->gap_after = previous;
 }
 
-static bool has_log(const struct window *w)
+static bool has_log(const struct recovery_window *w)
 {
     return w->last > w->bases.at->index || w->until_ms > w->bases.at->latest_ms;
 }
@@ -62,7 +62,7 @@ static void print_text(const struct line_report *r, const struct archive_keys *k
     if (r->gap_after)
         printf("  gap       from %s to %s\n", shown_time(r->gap_after->until_ms, from),
                shown_time(l->windows->bases.at->latest_ms, to));
-    for (const struct window *w = l->windows; w < l->windows + l->window_count; w++) {
+    for (const struct recovery_window *w = l->windows; w < l->windows + l->window_count; w++) {
         shown_time(w->bases.at->latest_ms, from);
         if (has_log(w))
             printf("  restores  versions %" PRIu64 " to %" PRIu64 ", from %s to %s\n",
@@ -96,7 +96,7 @@ static void print_json(struct json_writer *json, const struct line_report *r)
 {
     const struct line *l = r->line;
     json_begin(json, "line", l->name, "windows", JSON_OPEN_ARRAY);
-    for (const struct window *w = l->windows; w < l->windows + l->window_count; w++)
+    for (const struct recovery_window *w = l->windows; w < l->windows + l->window_count; w++)
         json_write_object(json, "first_version", w->bases.at->version, "last_version",
                           w->last_version, "from_ms", w->bases.at->latest_ms, "until_ms",
                           w->until_ms, "bases", w->bases.count, "log", has_log(w));
@@ -120,7 +120,7 @@ static void print_json(struct json_writer *json, const struct line_report *r)
 static uint64_t line_until_ms(const struct line *l, uint64_t now_ms)
 {
     uint64_t newest = 0;
-    for (const struct window *w = l->windows; w < l->windows + l->window_count; w++) {
+    for (const struct recovery_window *w = l->windows; w < l->windows + l->window_count; w++) {
         if (w->bases.at->latest_ms <= now_ms + SKEW_MS)
             newest = MAX(newest, w->bases.at->latest_ms);
         for (const struct object *o = w->logs.at; o < w->logs.at + w->logs.count; o++)
@@ -179,7 +179,7 @@ int archive_status(struct archive_access *a, struct inventory *v, struct err *er
     struct json_writer *json = a->ctl->output == OUTPUT_JSON ? JSON_TO(stdout) : nullptr;
     const uint64_t now_ms = clock_wall_ms(), until_ms = newest_ms(v, now_ms),
                    age_ms = now_ms - MIN(until_ms, now_ms);
-    const struct window *previous = nullptr;
+    const struct recovery_window *previous = nullptr;
     bool has_fork = false;
     struct line_report report;
     char time[HISTORY_POINT_TEXT_BYTES];

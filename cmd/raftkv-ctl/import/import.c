@@ -113,7 +113,7 @@ static int new_client(struct import *im, struct import_side *side, const char *a
 static int connect_side(struct import *im, struct import_side *side, const char *addresses)
 {
     int code = new_client(im, side, addresses);
-    code = code ? code : client_etcd_probe(side->client, &side->cluster, &im->err);
+    code = code ? code : client_etcd_ping(side->client, &side->cluster, &im->err);
     code = code ? code : new_client(im, side, addresses);
     return import_told(side, code, &im->err);
 }

@@ -247,7 +247,9 @@ static int end_sharding(struct move *m, int code, struct err *err)
     return code;
 }
 
-/* Cancels the offer that the target has refused. The target also refuses a repetition if the move has been completed meanwhile. */
+/* Handles a failure of the target, and cancels the move at the source if the target has certainly
+ * refused it. Returns 0 if the move has been completed meanwhile, in which case the target refuses
+ * a repetition too. */
 static int withdraw(struct move *m, bool was_shard, int code, struct err *err)
 {
     struct err why;

@@ -331,7 +331,7 @@ int backup_rows_origin(const struct backup_rows *b, enum backup_origin *origin, 
         ctl_note("%s: a snapshot of etcd does not say which cluster it is of", c->command->name);
         return 0;
     }
-    int code = selection_probe(c, &b->keys, CLIENT_NOW, &version, nullptr, err);
+    int code = selection_version_at(c, &b->keys, CLIENT_NOW, &version, nullptr, err);
     hex128(b->backup.parts[0].view->cluster_id, id);
     bool same = strcmp(id, client_cluster(c->client)) == 0 || strcmp(id, c->reply.partner) == 0;
     code = code || same ? code : compare_stores(b, &same, err);

@@ -219,8 +219,8 @@ static bool take_write(void *history, const struct reply_events *version)
 static void note_move(struct history *h, const struct selection *keys)
 {
     struct err err;
-    if (h->oldest > 1 &&
-        selection_probe(h->c, keys, h->oldest - 1, &(uint64_t){}, nullptr, &err) == ERR_COMPACTED) {
+    if (h->oldest > 1 && selection_version_at(h->c, keys, h->oldest - 1, &(uint64_t){}, nullptr,
+                                              &err) == ERR_COMPACTED) {
         fflush(stdout);
         ctl_note("history: revert and undo can go back only to version %" PRIu64,
                  h->c->reply.oldest);
@@ -230,7 +230,7 @@ static void note_move(struct history *h, const struct selection *keys)
 /* Prints the history of the selected keys, which must belong to one shard. */
 static int print_shard(struct history *h, struct changes *changes, struct err *err)
 {
-    int code = selection_probe(h->c, &changes->keys, CLIENT_NOW, &changes->last, nullptr, err);
+    int code = selection_version_at(h->c, &changes->keys, CLIENT_NOW, &changes->last, nullptr, err);
     h->oldest = 0;
     changes->first = 1;
     code = code ? code : changes_read_retained(h->c, changes, err);

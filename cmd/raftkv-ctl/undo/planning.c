@@ -72,7 +72,8 @@ static bool changes_life(const struct row *old, const struct row *now)
 
 /* ---- actions ---- */
 
-/* The values of `from` and `to` are printed too, unless those are NULL. */
+/* Prints the action for one key. The values of `from` and `to` are printed too, unless those are
+ * NULL. */
 static int print_action(const struct ctl *c, enum action action, struct slice key,
                         const struct row *from, const struct row *to, struct err *err)
 {

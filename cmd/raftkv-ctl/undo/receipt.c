@@ -44,7 +44,7 @@ static int probe_prefix(struct ctl *c, const struct receipt *r)
     int code = rights_read(c, &caller, &err);
     if (code == 0)
         code = rights_allow_prefix(&caller, "read", keys.name)
-                   ? selection_probe(c, &keys, r->first, &(uint64_t){}, nullptr, &err)
+                   ? selection_version_at(c, &keys, r->first, &(uint64_t){}, nullptr, &err)
                    : ERR_FORBIDDEN;
     reply_auth_release(&caller);
     client_set_timeout(c->client, (uint32_t)c->timeout_ms);
@@ -96,9 +96,9 @@ void receipt_print_return(struct ctl *c, struct slice prefix, bool is_large)
     struct err err;
     receipt_init(&r);
     receipt_add_key(&r, prefix);
-    const bool by_version =
-        selection_probe(c, &(struct selection){.name = prefix}, 0, &r.first, nullptr, &err) == 0 &&
-        probe_prefix(c, &r) == 0;
+    const bool by_version = selection_version_at(c, &(struct selection){.name = prefix}, 0,
+                                                 &r.first, nullptr, &err) == 0 &&
+                            probe_prefix(c, &r) == 0;
     if (by_version && !is_large)
         return;
     ctl_note("%s: this %s several writes; if it is interrupted, repeat it, or return to the "

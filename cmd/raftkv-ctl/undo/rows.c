@@ -30,8 +30,8 @@ struct client_range selection_range(const struct selection *keys, uint8_t space[
                                  keys->is_key ? client_key_end(keys->name, space) : keys->end};
 }
 
-int selection_probe(struct ctl *c, const struct selection *keys, uint64_t at, uint64_t *version,
-                    bool *any, struct err *err)
+int selection_version_at(struct ctl *c, const struct selection *keys, uint64_t at,
+                         uint64_t *version, bool *any, struct err *err)
 {
     uint8_t space[LIMIT_KEY_BYTES];
     const struct client_range range = selection_range(keys, space);
@@ -54,9 +54,9 @@ int selection_is_empty(struct ctl *c, const struct selection *keys, uint64_t at,
     char shown[SHOWN_KEY_BYTES];
     uint64_t version;
     bool then = false, now = false;
-    int code = keys->is_key ? selection_probe(c, &folder, at, &version, &then, err) : 0;
+    int code = keys->is_key ? selection_version_at(c, &folder, at, &version, &then, err) : 0;
     if (code == 0 && keys->is_key)
-        code = selection_probe(c, &folder, 0, &version, &now, err);
+        code = selection_version_at(c, &folder, 0, &version, &now, err);
     if (client_is_outage(code, &c->reply))
         return code;
     return err_set(err, then || now ? ERR_USAGE : ERR_NOT_FOUND, "%s %s, in either state%s",

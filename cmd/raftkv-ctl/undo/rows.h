@@ -22,9 +22,9 @@ int selection_from(const struct ctl *c, const char *key, const char *prefix, boo
                    struct selection *out);
 struct client_range selection_range(const struct selection *keys, uint8_t space[LIMIT_KEY_BYTES]);
 /* Finds the version that a read of the keys at `at` shows. `any` may be NULL. */
-int selection_probe(struct ctl *c, const struct selection *keys, uint64_t at, uint64_t *version,
-                    bool *any, struct err *err);
-/* Returns whether a probe has failed only because the history does not have its moment. */
+int selection_version_at(struct ctl *c, const struct selection *keys, uint64_t at,
+                         uint64_t *version, bool *any, struct err *err);
+/* Returns whether selection_version_at has failed only because the history does not have its moment. */
 static inline bool selection_lacks_moment(int code)
 {
     return code == ERR_COMPACTED || code == ERR_BAD_REQUEST;

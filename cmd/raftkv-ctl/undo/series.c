@@ -119,8 +119,8 @@ static int search_since(struct ctl *c, struct changes *changes, uint64_t since_m
 {
     const struct search *s = changes->argument;
     uint64_t before = 0;
-    int code =
-        selection_probe(c, &changes->keys, HISTORY_POINT_TIME | since_ms, &before, nullptr, err);
+    int code = selection_version_at(c, &changes->keys, HISTORY_POINT_TIME | since_ms, &before,
+                                    nullptr, err);
     if (code != 0 && !selection_lacks_moment(code))
         return code;
     changes->first = before < s->version ? before + 1 : 1;

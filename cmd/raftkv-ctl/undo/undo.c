@@ -239,8 +239,8 @@ static int undo_in_parts(struct undoing *u, struct selection keys, struct err *e
 static int examine(struct undoing *u, struct selection keys, struct err *err)
 {
     struct ctl *c = u->planning->c;
-    int code = selection_probe(c, &keys, CLIENT_NOW, &u->present, nullptr, err);
-    code = code ? code : selection_probe(c, &keys, u->present, &u->present, nullptr, err);
+    int code = selection_version_at(c, &keys, CLIENT_NOW, &u->present, nullptr, err);
+    code = code ? code : selection_version_at(c, &keys, u->present, &u->present, nullptr, err);
     if (code == ERR_CROSS_SHARD)
         return err_set(err, ERR_USAGE,
                        "these keys belong to several shards, each with its own versions; give a "

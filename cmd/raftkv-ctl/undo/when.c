@@ -18,7 +18,7 @@ static int first_change(struct ctl *c, const struct selection *keys, uint64_t fr
 {
     struct changes changes = {*keys, from, .visit = take_first, .argument = found};
     *found = (struct row){};
-    int code = selection_probe(c, keys, CLIENT_NOW, &changes.last, nullptr, err);
+    int code = selection_version_at(c, keys, CLIENT_NOW, &changes.last, nullptr, err);
     return code ? code : changes_read(c, &changes, err);
 }
 
@@ -28,10 +28,10 @@ static int resolve_version(struct ctl *c, const struct selection *keys, enum whe
     char time[HISTORY_POINT_TEXT_BYTES];
     struct row change;
     uint64_t present = 0;
-    int code = selection_probe(c, keys, CLIENT_NOW, &present, nullptr, err);
-    code = code
-               ? code
-               : selection_probe(c, keys, at < present ? at : present, &(uint64_t){}, nullptr, err);
+    int code = selection_version_at(c, keys, CLIENT_NOW, &present, nullptr, err);
+    code = code ? code
+                : selection_version_at(c, keys, at < present ? at : present, &(uint64_t){}, nullptr,
+                                       err);
     if (code == 0 && at > present)
         return err_set(err, ERR_USAGE,
                        "the latest version is %" PRIu64 "; write a date as 2026-05-01, and seconds "
@@ -71,9 +71,9 @@ static int check_timestamp(struct ctl *c, const struct selection *keys, const st
 {
     const uint64_t time = HISTORY_POINT_TIME | change->timestamp_ms;
     uint64_t before = 0, after = 0;
-    int code = selection_probe(c, keys, time - 1, &before, nullptr, err);
+    int code = selection_version_at(c, keys, time - 1, &before, nullptr, err);
     if (code == 0 || selection_lacks_moment(code))
-        code = selection_probe(c, keys, time, &after, nullptr, err);
+        code = selection_version_at(c, keys, time, &after, nullptr, err);
     return code != 0 || (before < change->version && change->version <= after) ? code
                                                                                : ERR_COMPACTED;
 }
@@ -86,7 +86,7 @@ static int check_before_all_changes(struct ctl *c, const struct selection *keys,
 {
     struct row change = {};
     struct err why;
-    int code = selection_probe(c, keys, STATE_FIRST_VERSION, &(uint64_t){}, nullptr, &why);
+    int code = selection_version_at(c, keys, STATE_FIRST_VERSION, &(uint64_t){}, nullptr, &why);
     code = code ? code : first_change(c, keys, STATE_FIRST_VERSION + 1, &change, &why);
     if (code == 0 && change.version > 0)
         code = change.timestamp_ms > history_point_ms(time)
@@ -119,12 +119,12 @@ int when_resolve(struct ctl *c, const struct selection *keys, enum when_use use,
         return use == WHEN_TO_READ ? 0 : resolve_version(c, keys, use, *at, err);
     const uint64_t time = history_point_anchor(*at, clock_wall_ms());
     uint64_t version = STATE_FIRST_VERSION;
-    int code = selection_probe(c, keys, *at, &version, nullptr, err);
+    int code = selection_version_at(c, keys, *at, &version, nullptr, err);
     if (code == ERR_COMPACTED && use != WHEN_TO_REVERT)
         code = check_before_all_changes(c, keys, time, err);
     if (code != 0)
         return code;
-    code = selection_probe(c, keys, version, &version, nullptr, err);
+    code = selection_version_at(c, keys, version, &version, nullptr, err);
     if (code != 0 && code != ERR_CROSS_SHARD)
         return code;
     when_note(c, time, code == 0 ? version : 0);

@@ -69,13 +69,14 @@ int archiver_open(struct archiver *a, struct archive_options own, struct archive
     return code;
 }
 
-void archiver_log(enum log_level level, const char *event, const struct feed *f, const char *what)
+void archiver_log(enum log_level level, const char *event, const struct uploader *f,
+                  const char *what)
 {
     char quoted[2 * ERR_TEXT_BYTES];
     log_write(level, event, "cluster=%s what=%s", f->name, log_quote(what, quoted, sizeof(quoted)));
 }
 
-void archiver_adopt_view(struct feed *f, const struct line_view *view)
+void archiver_adopt_view(struct uploader *f, const struct line_view *view)
 {
     const struct err *before = &f->view.fault, *now = &view->fault;
     if (view->number != f->view.number)
@@ -87,7 +88,7 @@ void archiver_adopt_view(struct feed *f, const struct line_view *view)
         log_info("archive complete", "cluster=%s", f->name);
     const struct err kept = *before;
     f->view = *view;
-    if (view->has_later_line) /* that line has the border */
+    if (view->has_later_line) /* that line has the retention border */
         f->view.fault = kept;
     f->view_count++;
     f->line_doubted |= view->ended;
@@ -112,7 +113,7 @@ void archiver_failed(struct archiver *a, struct failure *f, const char *event, c
     f->code = err->code;
 }
 
-/* ---- the feeds; these need the mutex ---- */
+/* ---- the uploaders; these need the mutex ---- */
 
 static int start_thread(pthread_t *thread, void *(*run)(void *), void *argument, struct err *err)
 {
@@ -124,47 +125,47 @@ static int start_thread(pthread_t *thread, void *(*run)(void *), void *argument,
     return errnum ? err_errno(err, ERR_INTERNAL, errnum, "cannot start a thread") : 0;
 }
 
-static void feed_free(struct feed *f)
+static void uploader_free(struct uploader *f)
 {
     mem_free(f->endpoints);
     mem_free(f);
 }
 
-static int require_feed(struct archiver *a, struct digest cluster, const char *endpoints,
-                        struct err *err)
+static int require_uploader(struct archiver *a, struct digest cluster, const char *endpoints,
+                            struct err *err)
 {
-    for (size_t i = 0; i < a->feed_count; i++) {
-        struct feed *known = a->feeds[i];
-        if (known->state > FEED_COPYING || !digest_equal(known->cluster, cluster))
+    for (size_t i = 0; i < a->uploader_count; i++) {
+        struct uploader *known = a->uploaders[i];
+        if (known->state > UPLOADER_COPYING || !digest_equal(known->cluster, cluster))
             continue;
         mem_free(known->endpoints);
         known->endpoints = mem_strdup(endpoints);
         known->retired = false;
         return 0;
     }
-    if (a->feed_count == SURVEY_MAX)
+    if (a->uploader_count == SURVEY_MAX)
         return err_set(err, ERR_TOO_LARGE, "there are more than %d clusters", SURVEY_MAX);
-    struct feed *f = mem_zalloc(sizeof(*f));
-    *f = (struct feed){.archiver = a, .cluster = cluster, .endpoints = mem_strdup(endpoints)};
+    struct uploader *f = mem_zalloc(sizeof(*f));
+    *f = (struct uploader){.archiver = a, .cluster = cluster, .endpoints = mem_strdup(endpoints)};
     hex128(cluster, f->name);
-    int code = start_thread(&f->thread, feed_main, f, err);
+    int code = start_thread(&f->thread, uploader_main, f, err);
     if (code == 0)
-        a->feeds[a->feed_count++] = f;
+        a->uploaders[a->uploader_count++] = f;
     else
-        feed_free(f);
+        uploader_free(f);
     return code;
 }
 
-static void reap_feeds(struct archiver *a)
+static void reap_uploaders(struct archiver *a)
 {
-    for (size_t i = a->feed_count; i-- > 0;) {
-        struct feed *f = a->feeds[i];
-        if (f->state != FEED_ENDED || f->taking_base || f->checking)
+    for (size_t i = a->uploader_count; i-- > 0;) {
+        struct uploader *f = a->uploaders[i];
+        if (f->state != UPLOADER_ENDED || f->taking_base || f->checking)
             continue;
         pthread_join(f->thread, nullptr);
         a->may_have_former = true;
-        feed_free(f);
-        a->feeds[i] = a->feeds[--a->feed_count];
+        uploader_free(f);
+        a->uploaders[i] = a->uploaders[--a->uploader_count];
     }
 }
 
@@ -177,20 +178,20 @@ static bool is_complete(const struct survey *store)
 }
 
 /* A shard that does not answer may know of others, and a cluster without a map says nothing about any shard. */
-void archiver_retire_feeds(struct archiver *a, const struct survey *store)
+void archiver_retire_uploaders(struct archiver *a, const struct survey *store)
 {
-    for (size_t i = 0; is_complete(store) && i < a->feed_count; i++)
-        a->feeds[i]->retired |= store || !a->feeds[i]->serving_shard;
+    for (size_t i = 0; is_complete(store) && i < a->uploader_count; i++)
+        a->uploaders[i]->retired |= store || !a->uploaders[i]->serving_shard;
 }
 
-int archiver_assign_feeds(struct archiver *a, struct digest first, const char *endpoints,
-                          const struct survey *store, struct err *err)
+int archiver_assign_uploaders(struct archiver *a, struct digest first, const char *endpoints,
+                              const struct survey *store, struct err *err)
 {
-    int code = require_feed(a, first, endpoints, err);
+    int code = require_uploader(a, first, endpoints, err);
     for (size_t i = 1; code == 0 && store && i < store->count; i++) {
         const struct shard *s = store->list[i];
         if (s->endpoints.len > 0)
-            code = require_feed(a, s->id, (const char *)s->endpoints.data, err);
+            code = require_uploader(a, s->id, (const char *)s->endpoints.data, err);
     }
     a->discovery_due |= !is_complete(store);
     return code;
@@ -200,9 +201,9 @@ int archiver_assign_feeds(struct archiver *a, struct digest first, const char *e
 
 static bool has_taken_all_bases(const struct archiver *a)
 {
-    bool all = a->options->takes_one_base && a->feed_count > 0;
-    for (size_t i = 0; i < a->feed_count; i++)
-        all &= a->feeds[i]->has_taken_base;
+    bool all = a->options->takes_one_base && a->uploader_count > 0;
+    for (size_t i = 0; i < a->uploader_count; i++)
+        all &= a->uploaders[i]->has_taken_base;
     return all;
 }
 
@@ -215,7 +216,7 @@ static void supervise(struct archiver *a, struct discovery *d)
     while (!archiver_stopping(a) && !d->how.stop(d->how.argument) && !has_taken_all_bases(a)) {
         const uint64_t now_us = clock_now_us();
         const uint64_t due_us = a->discovery_due || failure.count > 0 ? earliest_us : latest_us;
-        reap_feeds(a);
+        reap_uploaders(a);
         if (now_us < due_us) {
             archiver_wait(a, MIN(due_us, now_us + STOP_POLL_US));
             continue;
@@ -232,12 +233,12 @@ static void supervise(struct archiver *a, struct discovery *d)
         latest_us = earliest_us + IDLE_INTERVALS * interval_us;
     }
     stop(a);
-    if (a->feed_count == 0)
+    if (a->uploader_count == 0)
         err_set(&a->incomplete, ERR_UNREACHABLE,
                 "nothing was archived, because no cluster was found");
     else if (a->options->takes_one_base && !has_taken_all_bases(a))
         err_set(&a->incomplete, ERR_UNREACHABLE, "it was stopped before the base was complete");
-    for (reap_feeds(a); a->feed_count > 0; reap_feeds(a))
+    for (reap_uploaders(a); a->uploader_count > 0; reap_uploaders(a))
         pthread_cond_wait(&a->changed, &a->mutex);
 }
 

@@ -1,9 +1,9 @@
 /*
- *   archiver.c          the calling thread, which starts a feed for each cluster
+ *   archiver.c          the calling thread, which starts an uploader for each cluster
  *   discovery.c         finds those clusters
  *   stored_settings.c   keeps the archive's settings
- *   feed.c              a thread for each cluster, which copies its log
- *   feed_line.c         chooses the line for that log
+ *   uploader.c          a thread for each cluster, which copies its log
+ *   uploader_line.c     chooses the line for that log
  *   checker.c           one thread for all clusters, which lists their objects and reads them back
  *   base_taker.c        one thread for all clusters, which takes and verifies bases
  *   expiry.c            applies the retention, on that thread
@@ -16,8 +16,8 @@
 
 #include "lib/api/log_page.h"
 #include "lib/archive/archiver/archiver.h"
-#include "lib/archive/archiver/feed_step.h"
 #include "lib/archive/archiver/line_view.h"
+#include "lib/archive/archiver/uploader_step.h"
 #include "lib/archive/settings.h"
 #include "lib/base/log.h"
 #include "lib/client/topology.h"
@@ -37,7 +37,7 @@ struct failure {
 };
 
 /* The mutex of the archiver protects the fields from `endpoints` on. */
-struct feed {
+struct uploader {
     struct archiver *archiver;
     struct digest cluster;
     char name[HEX128_BYTES];
@@ -49,8 +49,8 @@ struct feed {
     uint64_t rank; /* page_rank of its last complete page */
     bool serving_shard;
 
-    /* From the feed's thread. */
-    enum feed_state state;
+    /* From the uploader's thread. */
+    enum uploader_state state;
     bool failing;         /* its last work has failed */
     raft_index archived;  /* the end of its last object */
     struct object term;   /* the record of that entry's term; of zeros if there is none */
@@ -69,7 +69,7 @@ struct feed {
 
     bool checking;
     uint64_t check_due_us, scrubbed_us;
-    /* How far the checker has read the log back, in the form of a border. The log objects that such
+    /* How far the checker has read the log back, in the form of a retention border. The log objects that such
      * a border would retain have not been read back yet. */
     struct object read_until;
     raft_index checked; /* this archiver's own objects up to this entry have been read back */
@@ -91,13 +91,13 @@ struct archiver {
 
     pthread_mutex_t mutex;
     pthread_cond_t changed;
-    struct feed *feeds[SURVEY_MAX];
-    size_t feed_count;
+    struct uploader *uploaders[SURVEY_MAX];
+    size_t uploader_count;
     struct archive_settings settings; /* their number is 0 until they have been stored */
     /* The ids under which the nodes may also know this archive. */
     uint64_t former_ids[2 * SETTINGS_RIVALS_MAX];
     size_t former_id_count;
-    /* A former branch is one that no feed continues. It is checked for as long as its end is within the retention's period. */
+    /* A former branch is one that no uploader continues. It is checked for as long as its end is within the retention's period. */
     bool may_have_former;
     struct err former_fault;
     bool discovery_due;
@@ -118,18 +118,19 @@ uint64_t archiver_interval_us(const struct archiver *a);
  * from `own`. */
 int archiver_open(struct archiver *a, struct archive_options own, struct archive *out,
                   struct err *err);
-void archiver_log(enum log_level level, const char *event, const struct feed *f, const char *what);
-/* With the mutex: replaces the feed's view by one of the same line, and logs what has changed. */
-void archiver_adopt_view(struct feed *f, const struct line_view *view);
+void archiver_log(enum log_level level, const char *event, const struct uploader *f,
+                  const char *what);
+/* With the mutex: replaces the uploader's view by one of the same line, and logs what has changed. */
+void archiver_adopt_view(struct uploader *f, const struct line_view *view);
 /* With the mutex: counts and logs a failure, or stops the archiver for it. `cluster` may be NULL. */
 void archiver_failed(struct archiver *a, struct failure *f, const char *event, const char *cluster,
                      const struct err *err);
 
-/* With the mutex: retires the feeds that this survey, or NULL, supersedes, unless they are assigned again. */
-void archiver_retire_feeds(struct archiver *a, const struct survey *store);
-/* With the mutex: gives a feed to the cluster at `endpoints`, and to the other shards of `store` unless that is NULL. */
-int archiver_assign_feeds(struct archiver *a, struct digest first, const char *endpoints,
-                          const struct survey *store, struct err *err);
+/* With the mutex: retires the uploaders that this survey, or NULL, supersedes, unless they are assigned again. */
+void archiver_retire_uploaders(struct archiver *a, const struct survey *store);
+/* With the mutex: gives an uploader to the cluster at `endpoints`, and to the other shards of `store` unless that is NULL. */
+int archiver_assign_uploaders(struct archiver *a, struct digest first, const char *endpoints,
+                              const struct survey *store, struct err *err);
 
 /* ---- discovery.c ---- */
 
@@ -158,21 +159,21 @@ int stored_settings_require(struct archiver *a, struct archive *archive, struct 
 int stored_settings_refresh(struct archiver *a, struct archive *archive, struct err *err);
 void stored_settings_add_former_id(struct archiver *a, uint64_t id); /* with the mutex */
 
-/* ---- feed.c ---- */
+/* ---- uploader.c ---- */
 
-void *feed_main(void *feed);
+void *uploader_main(void *uploader);
 
 /* ---- checker.c ---- */
 
-/* Lists the feed's objects, reads back the new ones, and updates its view. With `is_last`, it does nothing else. */
-int checker_check(struct feed *f, struct archive *archive, bool is_last, struct err *err);
+/* Lists the uploader's objects, reads back the new ones, and updates its view. With `is_last`, it does nothing else. */
+int checker_check(struct uploader *f, struct archive *archive, bool is_last, struct err *err);
 void *checker_main(void *archiver);
 
 /* ---- base_taker.c, expiry.c ---- */
 
 void *base_taker_main(void *archiver);
-/* Writes the border again, and deletes what has expired if the last base is verified. Unless that base `is_proved` to be readable,
+/* Writes the retention border again, and deletes what has expired if the last base is verified. Unless that base `is_proved` to be readable,
  * it is read first. Failures are logged. */
-void expiry_run(struct feed *f, struct archive *archive, bool is_proved);
+void expiry_run(struct uploader *f, struct archive *archive, bool is_proved);
 
 #endif

@@ -15,7 +15,7 @@
 #include "lib/verify/backup/backup.h"
 
 enum {
-    LOG_WAIT_US = 60000000, /* for a feed that fails without any progress */
+    LOG_WAIT_US = 60000000, /* for an uploader that fails without any progress */
     PROGRESS_US = 30000000,
     RETRY_DOUBLINGS = 9,
     NOT_NEEDED = 1, /* a result: the line has ended, or another archiver has taken the base */
@@ -24,14 +24,14 @@ enum {
 struct taker {
     struct archiver *archiver;
     struct archive archive;
-    struct feed *feed;     /* of the present work */
-    atomic_bool gives_way; /* to a line that has no base */
-    uint64_t progress_us;  /* when that was last logged */
+    struct uploader *uploader; /* of the present work */
+    atomic_bool gives_way;     /* to a line that has no base */
+    uint64_t progress_us;      /* when that was last logged */
 };
 
 struct attempt {
     struct taker *taker;
-    struct feed *feed;
+    struct uploader *uploader;
     struct line_view view;
     struct inventory inventory;
     struct object base;
@@ -52,24 +52,24 @@ static void log_progress(void *taker, const char *what, uint64_t done, uint64_t 
         return;
     t->progress_us = clock_now_us();
     log_info("base in progress", "cluster=%s what=\"%s\" done=%" PRIu64 " total=%" PRIu64,
-             t->feed->name, what, done, total);
+             t->uploader->name, what, done, total);
 }
 
 static void log_note(void *taker, const char *text)
 {
-    archiver_log(LOG_WARN, "base delayed", ((struct taker *)taker)->feed, text);
+    archiver_log(LOG_WARN, "base delayed", ((struct taker *)taker)->uploader, text);
 }
 
 /* ---- fetching ---- */
 
 struct fetch {
-    const struct feed *feed;
+    const struct uploader *uploader;
     const struct bucket_options *stops;
 };
 
 static void note_source(void *fetch, const struct err *what)
 {
-    archiver_log(LOG_WARN, "member skipped", ((struct fetch *)fetch)->feed, what->text);
+    archiver_log(LOG_WARN, "member skipped", ((struct fetch *)fetch)->uploader, what->text);
 }
 
 static bool stops_fetch(void *fetch)
@@ -78,7 +78,7 @@ static bool stops_fetch(void *fetch)
     return stops->stop(stops->self);
 }
 
-static int fetch_backup(struct feed *f, const struct archive *archive, const char *path,
+static int fetch_backup(struct uploader *f, const struct archive *archive, const char *path,
                         struct backup_facts *facts, struct err *err)
 {
     archiver_lock(f->archiver);
@@ -103,15 +103,15 @@ static int fetch_backup(struct feed *f, const struct archive *archive, const cha
 
 static struct line_view view_of(const struct attempt *t)
 {
-    return line_view_of(&t->inventory, (struct branch){t->feed->cluster, t->view.number},
+    return line_view_of(&t->inventory, (struct branch){t->uploader->cluster, t->view.number},
                         &t->view.border, clock_wall_ms());
 }
 
 static void adopt_view(const struct attempt *t, const struct line_view *view)
 {
-    archiver_lock(t->feed->archiver);
-    archiver_adopt_view(t->feed, view);
-    archiver_unlock(t->feed->archiver);
+    archiver_lock(t->uploader->archiver);
+    archiver_adopt_view(t->uploader, view);
+    archiver_unlock(t->uploader->archiver);
 }
 
 /* A failed listing leaves the former one in place. */
@@ -120,7 +120,7 @@ static int list_again(struct attempt *t, struct err *err)
     struct archive *archive = &t->taker->archive;
     struct inventory v = {};
     const int code =
-        faults_read_inventory(&v, archive, &t->feed->cluster, archive->options.keys, err);
+        faults_read_inventory(&v, archive, &t->uploader->cluster, archive->options.keys, err);
     inventory_release(code ? &v : &t->inventory);
     if (code != 0)
         return code;
@@ -135,7 +135,7 @@ static int list_again(struct attempt *t, struct err *err)
 /* The backup belongs to the line only if the cluster's log still continues that line afterwards. */
 static int await_log(struct attempt *t, struct err *err)
 {
-    struct feed *f = t->feed;
+    struct uploader *f = t->uploader;
     struct archiver *a = f->archiver;
     const uint64_t fetched_us = clock_now_us();
     uint64_t until_us = 0;
@@ -148,9 +148,9 @@ static int await_log(struct attempt *t, struct err *err)
         if (clock_now_us() >= until_us || progress != f->archived)
             until_us = clock_now_us() + LOG_WAIT_US;
         progress = f->archived;
-        if (f->state <= FEED_COPYING)
+        if (f->state <= UPLOADER_COPYING)
             archiver_wait(a, until_us);
-        if (f->state > FEED_COPYING || f->view.number != t->view.number)
+        if (f->state > UPLOADER_COPYING || f->view.number != t->view.number)
             code = NOT_NEEDED;
         else if (clock_now_us() >= until_us && f->failing)
             code = err_set(err, ERR_TIMEOUT, "the log up to the base could not be archived");
@@ -166,7 +166,7 @@ static int upload(struct attempt *t, struct err *err)
     struct backup_facts facts = {};
     struct workspace w;
     int code = workspace_open(&w, archive->options.temp_dir, err);
-    code = code ? code : fetch_backup(t->feed, archive, w.state, &facts, err);
+    code = code ? code : fetch_backup(t->uploader, archive, w.state, &facts, err);
     t->base = base_new(archive, t->view.number, &facts);
     t->manifest = base_manifest_of(&facts);
     code = code ? code : await_log(t, err);
@@ -181,7 +181,8 @@ static enum base_verdict replay(struct attempt *t, struct err *why)
     const struct line *l = inventory_line(&t->inventory, t->base.cluster, t->base.line);
     if (!l || l->bases.count == 0)
         return BASE_FIRST;
-    const struct window *w = l->window_count > 0 ? &l->windows[l->window_count - 1] : nullptr;
+    const struct recovery_window *w =
+        l->window_count > 0 ? &l->windows[l->window_count - 1] : nullptr;
     struct object *previous =
         w && w->last >= t->base.index ? window_base(w, t->base.index, UINT64_MAX) : nullptr;
     struct rebuild r = {.archive = &t->taker->archive, .line = l};
@@ -201,19 +202,19 @@ static enum base_verdict replay(struct attempt *t, struct err *why)
  * earlier alert, though. */
 static void judge_failure(struct attempt *t, const struct err *why)
 {
-    struct archiver *a = t->feed->archiver;
+    struct archiver *a = t->uploader->archiver;
     const bool is_hindered = t->base.verdict == BASE_FAILED && !t->view.unverified &&
                              (why->code == ERR_FORBIDDEN || why->code == ERR_UNREACHABLE);
     if (!is_hindered) {
-        archiver_log(LOG_ERROR, "verification failed", t->feed, why->text);
+        archiver_log(LOG_ERROR, "verification failed", t->uploader, why->text);
         return;
     }
     t->base.verdict = BASE_FIRST;
-    archiver_log(LOG_WARN, "base not verified", t->feed, why->text);
+    archiver_log(LOG_WARN, "base not verified", t->uploader, why->text);
     archiver_lock(a);
     if (a->options->takes_one_base && a->incomplete.code == 0)
         err_reword(&a->incomplete, why->code, why, "the base of cluster %s is not verified: %s",
-                   t->feed->name, why->text);
+                   t->uploader->name, why->text);
     archiver_unlock(a);
 }
 
@@ -229,7 +230,7 @@ static int verify(struct attempt *t, struct err *err)
         return NOT_NEEDED;
     t->base.verdict = listed == 0 || t->view.base_ms == 0 ? replay(t, &why) : BASE_FAILED;
     if (t->base.verdict == BASE_FAILED && t->view.restorable &&
-        archiver_stopping(t->feed->archiver))
+        archiver_stopping(t->uploader->archiver))
         return err_set(err, ERR_SHUTTING_DOWN, "the archiver is stopping");
     if (listed == 0 && t->base.verdict != BASE_FIRST && list_again(t, &ignored) == NOT_NEEDED)
         return NOT_NEEDED;
@@ -257,7 +258,7 @@ static void adopt_base(struct attempt *t)
     log_info("base archived",
              "line=%s/%" PRIu64 " version=%" PRIu64 " keys=%" PRIu64 " bytes=%" PRIu64
              " replayed=%s",
-             t->feed->name, t->base.line, t->base.version, t->manifest.keys, t->manifest.bytes,
+             t->uploader->name, t->base.line, t->base.version, t->manifest.keys, t->manifest.bytes,
              view.verified ? "yes" : "no");
 }
 
@@ -279,10 +280,10 @@ static int take_base(struct attempt *t, struct err *err)
 
 /* ---- the thread ---- */
 
-static bool is_due(const struct feed *f)
+static bool is_due(const struct uploader *f)
 {
     const struct archiver_options *options = f->archiver->options;
-    if (f->state != FEED_COPYING || f->line_doubted || f->complete_ms == 0 ||
+    if (f->state != UPLOADER_COPYING || f->line_doubted || f->complete_ms == 0 ||
         clock_now_us() < f->base_retry_us)
         return false;
     return options->takes_one_base
@@ -292,24 +293,24 @@ static bool is_due(const struct feed *f)
 }
 
 /* A full archive has no space for the next base, so a shorter retention must take effect without one. */
-static bool needs_retention(const struct feed *f)
+static bool needs_retention(const struct uploader *f)
 {
-    return f->state == FEED_COPYING && !f->retention_applied && f->view.base_ms > 0;
+    return f->state == UPLOADER_COPYING && !f->retention_applied && f->view.base_ms > 0;
 }
 
-/* Chooses the feed whose base is the oldest, so that none waits for ever. */
-static struct feed *next_feed(const struct archiver *a)
+/* Chooses the uploader whose base is the oldest, so that none waits for ever. */
+static struct uploader *next_uploader(const struct archiver *a)
 {
-    struct feed *next = nullptr;
-    for (size_t i = 0; i < a->feed_count; i++) {
-        struct feed *f = a->feeds[i];
+    struct uploader *next = nullptr;
+    for (size_t i = 0; i < a->uploader_count; i++) {
+        struct uploader *f = a->uploaders[i];
         if ((is_due(f) || needs_retention(f)) && (!next || f->view.base_ms < next->view.base_ms))
             next = f;
     }
     return next;
 }
 
-static void record_result(struct feed *f, const struct err *result)
+static void record_result(struct uploader *f, const struct err *result)
 {
     struct archiver *a = f->archiver;
     const uint64_t pause_us = MIN(archiver_interval_us(a), RETRY_US);
@@ -322,7 +323,7 @@ static void record_result(struct feed *f, const struct err *result)
 }
 
 /* Is called with the mutex, and releases it meanwhile. */
-static void serve(struct taker *taker, struct feed *f)
+static void serve(struct taker *taker, struct uploader *f)
 {
     const struct archive_options own = {.bucket = {.stop = is_interrupted, .self = taker},
                                         .patience_ms = ARCHIVE_PATIENCE_MS,
@@ -333,7 +334,7 @@ static void serve(struct taker *taker, struct feed *f)
     struct attempt t = {taker, f, .view = f->view};
     struct err err;
     f->taking_base = f->retention_applied = true;
-    taker->feed = f;
+    taker->uploader = f;
     taker->gives_way = takes_base && f->view.restorable;
     taker->progress_us = clock_now_us();
     taker->archiver->line_lacks_base = false;
@@ -358,7 +359,7 @@ void *base_taker_main(void *archiver)
     struct taker taker = {.archiver = a};
     archiver_lock(a);
     while (!archiver_stopping(a)) {
-        struct feed *f = next_feed(a);
+        struct uploader *f = next_uploader(a);
         if (f)
             serve(&taker, f);
         else

@@ -17,14 +17,14 @@ enum {
 };
 
 struct check {
-    struct feed *feed;
+    struct uploader *uploader;
     struct archive *archive;
     bool is_last;
     bool covers_former; /* branches too, for which it lists the whole archive */
     struct inventory inventory;
     unsigned faults;
     bool has_changed_records;
-    /* As in the feed when the check began. */
+    /* As in the uploader when the check began. */
     struct branch branch;
     raft_index archived, checked;
     struct object term, border, read_until;
@@ -44,10 +44,10 @@ static int list(struct check *k, struct err *err)
 /* With the mutex. */
 static bool is_former(const struct check *k, const struct line *l)
 {
-    const struct archiver *a = k->feed->archiver;
+    const struct archiver *a = k->uploader->archiver;
     const struct line *end = inventory_branch_end(&k->inventory, l->cluster, l->number);
-    for (size_t i = 0; i < a->feed_count; i++) {
-        const struct feed *f = a->feeds[i];
+    for (size_t i = 0; i < a->uploader_count; i++) {
+        const struct uploader *f = a->uploaders[i];
         if (digest_equal(f->cluster, l->cluster) &&
             (f->view.number == 0 || object_is_in_branch(l->bases.at, f->cluster, f->view.number)))
             return false;
@@ -58,7 +58,7 @@ static bool is_former(const struct check *k, const struct line *l)
 /* With the mutex. A former cluster may have had another key, and one that never got a base has promised nothing. */
 static void judge_former(const struct check *k)
 {
-    struct archiver *a = k->feed->archiver;
+    struct archiver *a = k->uploader->archiver;
     const struct inventory *v = &k->inventory;
     struct err fault = {}, found;
     a->may_have_former = false;
@@ -69,7 +69,7 @@ static void judge_former(const struct check *k)
             err_reword(&fault, code, &found, "in the former line %s, %s", l->name, found.text);
     }
     if (fault.code != 0 && a->former_fault.code == 0)
-        archiver_log(LOG_ERROR, "archive incomplete", k->feed, fault.text);
+        archiver_log(LOG_ERROR, "archive incomplete", k->uploader, fault.text);
     a->former_fault = fault;
 }
 
@@ -103,7 +103,7 @@ static bool is_new(const struct check *k, const struct line *l, const struct obj
 /* An object's name gives it a place in the interval, so a restart of the archiver does not begin the scrub again. */
 static bool is_scrubbed(const struct check *k, const struct object *o)
 {
-    const uint64_t interval_ms = k->feed->archiver->options->scrub_interval_ms;
+    const uint64_t interval_ms = k->uploader->archiver->options->scrub_interval_ms;
     return k->scrub_ms > 0 &&
            (object_hash(o) % interval_ms + interval_ms - k->scrub_from_ms % interval_ms) %
                    interval_ms <
@@ -181,10 +181,10 @@ static int read_branch(struct check *k, struct err *err)
     const struct inventory *v = &k->inventory;
     int code = 0;
     for (const struct line *l = v->lines + v->line_count; code == 0 && l-- > v->lines;) {
-        archiver_lock(k->feed->archiver);
+        archiver_lock(k->uploader->archiver);
         const bool is_watched =
             object_is_in_branch(l->bases.at, k->branch.cluster, k->branch.line) || is_former(k, l);
-        archiver_unlock(k->feed->archiver);
+        archiver_unlock(k->uploader->archiver);
         if (!is_watched)
             continue;
         code = read_line(k, l, err);
@@ -230,15 +230,16 @@ static bool has_unknown_term(const struct check *k, const struct line *l)
 
 /* ---- one check ---- */
 
-static const struct feed *first_copying_feed(const struct archiver *a, const struct feed *otherwise)
+static const struct uploader *first_copying_uploader(const struct archiver *a,
+                                                     const struct uploader *otherwise)
 {
-    for (size_t i = 0; i < a->feed_count; i++)
-        if (a->feeds[i]->state == FEED_COPYING)
-            return a->feeds[i];
+    for (size_t i = 0; i < a->uploader_count; i++)
+        if (a->uploaders[i]->state == UPLOADER_COPYING)
+            return a->uploaders[i];
     return otherwise;
 }
 
-static struct check check_of(struct feed *f, struct archive *archive, bool is_last)
+static struct check check_of(struct uploader *f, struct archive *archive, bool is_last)
 {
     const uint64_t now_us = clock_now_us(), interval_ms = f->archiver->options->scrub_interval_ms;
     f->scrubbed_us = f->scrubbed_us ? f->scrubbed_us : now_us;
@@ -247,7 +248,8 @@ static struct check check_of(struct feed *f, struct archive *archive, bool is_la
     return (struct check){f,
                           archive,
                           is_last,
-                          f->archiver->may_have_former && f == first_copying_feed(f->archiver, f),
+                          f->archiver->may_have_former &&
+                              f == first_copying_uploader(f->archiver, f),
                           .branch = {f->cluster, f->view.number},
                           .archived = f->archived,
                           .checked = f->checked,
@@ -262,7 +264,7 @@ static struct check check_of(struct feed *f, struct archive *archive, bool is_la
 /* With the mutex. A view that another thread has adopted meanwhile may be newer, so the check is then repeated. */
 static void conclude(struct check *k, const struct line_view *view, uint64_t began_us)
 {
-    struct feed *f = k->feed;
+    struct uploader *f = k->uploader;
     const struct line *l = inventory_line(&k->inventory, k->branch.cluster, k->branch.line);
     if (k->faults < FAULTS_MAX) {
         f->read_until = k->read_until;
@@ -294,7 +296,7 @@ static struct line_view view_of(const struct check *k)
     return view;
 }
 
-int checker_check(struct feed *f, struct archive *archive, bool is_last, struct err *err)
+int checker_check(struct uploader *f, struct archive *archive, bool is_last, struct err *err)
 {
     const uint64_t began_us = clock_now_us();
     struct line_view view;
@@ -321,12 +323,12 @@ int checker_check(struct feed *f, struct archive *archive, bool is_last, struct 
 
 /* ---- the thread ---- */
 
-static struct feed *next_feed(const struct archiver *a)
+static struct uploader *next_uploader(const struct archiver *a)
 {
-    struct feed *next = nullptr;
-    for (size_t i = 0; i < a->feed_count; i++) {
-        struct feed *f = a->feeds[i];
-        if (f->state == FEED_COPYING && (!next || f->check_due_us < next->check_due_us))
+    struct uploader *next = nullptr;
+    for (size_t i = 0; i < a->uploader_count; i++) {
+        struct uploader *f = a->uploaders[i];
+        if (f->state == UPLOADER_COPYING && (!next || f->check_due_us < next->check_due_us))
             next = f;
     }
     return next;
@@ -341,7 +343,7 @@ void *checker_main(void *archiver)
     struct err err;
     archiver_lock(a);
     while (!archiver_stopping(a)) {
-        struct feed *f = next_feed(a);
+        struct uploader *f = next_uploader(a);
         if (!f || clock_now_us() < f->check_due_us) {
             archiver_wait(a, MIN(f ? f->check_due_us : UINT64_MAX, clock_now_us() + RETRY_US));
             continue;

@@ -67,9 +67,9 @@ static uint64_t rank_to_exceed(struct archiver *a, const struct discovery *d)
     if (!d->chosen[0] || d->displaced)
         return 0;
     archiver_lock(a);
-    for (size_t i = 0; i < a->feed_count; i++)
-        if (strcmp(a->feeds[i]->name, d->chosen) == 0)
-            rank = MAX(rank, a->feeds[i]->rank);
+    for (size_t i = 0; i < a->uploader_count; i++)
+        if (strcmp(a->uploaders[i]->name, d->chosen) == 0)
+            rank = MAX(rank, a->uploaders[i]->rank);
     archiver_unlock(a);
     return rank;
 }
@@ -108,8 +108,8 @@ static int survey_from(struct archiver *a, struct discovery *d, const char *clus
     d->sharded = store && !has_ended;
     archiver_lock(a);
     if (err->code == 0 && retires && !has_ended)
-        archiver_retire_feeds(a, store);
-    int code = err->code ? err->code : archiver_assign_feeds(a, first, endpoints, store, err);
+        archiver_retire_uploaders(a, store);
+    int code = err->code ? err->code : archiver_assign_uploaders(a, first, endpoints, store, err);
     archiver_unlock(a);
     survey_free(store);
     client_free(client);
@@ -117,13 +117,13 @@ static int survey_from(struct archiver *a, struct discovery *d, const char *clus
 }
 
 /* The shard at the endpoints may be retired or emptied, while the map goes on changing. Only this thread adds and removes
- * feeds. */
-static void survey_from_feeds(struct archiver *a, struct discovery *d, bool retires)
+ * uploaders. */
+static void survey_from_uploaders(struct archiver *a, struct discovery *d, bool retires)
 {
     struct err ignored;
     bool done = false;
-    for (size_t i = 0; !done && i < a->feed_count; i++) {
-        const struct feed *f = a->feeds[i];
+    for (size_t i = 0; !done && i < a->uploader_count; i++) {
+        const struct uploader *f = a->uploaders[i];
         archiver_lock(a);
         const bool suits = f->serving_shard && strcmp(f->name, d->chosen) != 0;
         char *endpoints = mem_strdup(f->endpoints);
@@ -160,6 +160,6 @@ int discovery_run(struct archiver *a, struct discovery *d, struct err *err)
                            d->chosen);
     }
     if (code != 0 || !d->sharded)
-        survey_from_feeds(a, d, code != 0);
+        survey_from_uploaders(a, d, code != 0);
     return code;
 }

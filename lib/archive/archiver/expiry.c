@@ -1,4 +1,4 @@
-/* Moves the border of a feed's branch, and deletes what lies before it. */
+/* Moves the retention border of an uploader's branch, and deletes what lies before it. */
 #include <inttypes.h>
 
 #include "lib/archive/archiver/archiver_internal.h"
@@ -35,8 +35,8 @@ static int delete_expired(struct archive *archive, const struct inventory *v,
     return archive_delete(archive, o, err);
 }
 
-/* A full disk has no room for the border until something has been deleted. The former border stays until then. */
-static int apply_plan(struct feed *f, struct archive *archive, const struct inventory *v,
+/* A full disk has no room for the retention border until something has been deleted. The former border stays until then. */
+static int apply_plan(struct uploader *f, struct archive *archive, const struct inventory *v,
                       const struct line *last, struct retention_plan *plan, struct err *err)
 {
     uint64_t deleted = 0;
@@ -59,7 +59,7 @@ static int apply_plan(struct feed *f, struct archive *archive, const struct inve
     return code;
 }
 
-static int expire(struct feed *f, struct archive *archive, struct inventory *v, bool is_proved,
+static int expire(struct uploader *f, struct archive *archive, struct inventory *v, bool is_proved,
                   struct err *err)
 {
     struct archiver *a = f->archiver;
@@ -79,7 +79,7 @@ static int expire(struct feed *f, struct archive *archive, struct inventory *v, 
     if (view.ended || !view.restorable)
         return 0;
     q.border = view.border;
-    if (!view.verified) { /* lifecycle rules spare a border that is as recent as the last base */
+    if (!view.verified) { /* lifecycle rules spare a retention border that is as recent as the last base */
         q.border.id++;
         return is_proved ? archive_write_record(archive, &q.border, err) : 0;
     }
@@ -93,7 +93,7 @@ static int expire(struct feed *f, struct archive *archive, struct inventory *v, 
     return code;
 }
 
-void expiry_run(struct feed *f, struct archive *archive, bool is_proved)
+void expiry_run(struct uploader *f, struct archive *archive, bool is_proved)
 {
     struct inventory v = {};
     struct err err;

@@ -17,7 +17,7 @@ struct line_view {
     struct err fault; /* as from branch_judge; its code is 0 if there is none, or no base yet */
 };
 
-/* `known` is the border of an earlier view. */
+/* `known` is the retention border of an earlier view. */
 struct line_view line_view_of(const struct inventory *v, struct branch b,
                               const struct object *known, uint64_t wall_ms);
 /* `complete_ms` is the cluster's time up to which the line has the log. */

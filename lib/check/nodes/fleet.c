@@ -131,9 +131,9 @@ WRAP(int, member_open, struct member *me, struct err *err)
 }
 
 /* A node calls this function at the end of each iteration of its loop. */
-WRAP(void, member_turn_end, struct member *me)
+WRAP(void, member_end_iteration, struct member *me)
 {
-    real_member_turn_end(me);
+    real_member_end_iteration(me);
     const char *broken = member_invariants(me);
     if (broken)
         violated(PROMISE_INVARIANTS, ALL_KEYS, "%s: it is not true that %s",

@@ -127,7 +127,7 @@ static void finish_closing(struct event_loop *l)
 
 static void iterate(struct event_loop *l, bool waits)
 {
-    os_process()->usage.turns++;
+    os_process()->usage.iterations++;
     EACH(h, l, TIMER) {
         if (h->active && h->due <= os.now) {
             h->active = false;

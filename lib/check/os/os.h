@@ -83,7 +83,7 @@ struct os_command {
 
 /* What a process has used so far. Memory counts only RaftKV's own allocations. */
 struct os_usage {
-    uint64_t turns, sends; /* iterations of its event loops, and writes to sockets */
+    uint64_t iterations, sends; /* iterations of its event loops, and writes to sockets */
     uint64_t bytes, peak_bytes;
     unsigned sockets;
 };

@@ -142,7 +142,7 @@ int admin_etcd_cluster(struct fleet *c, uint64_t *cluster, struct err *err)
     int code = open_client(c, 0, CLIENT_ETCD, nullptr, &client, err);
     if (code != 0)
         return code;
-    code = client_etcd_probe(client, cluster, err);
+    code = client_etcd_ping(client, cluster, err);
     const char *header = client_etcd_authorization(client);
     pthread_mutex_lock(&c->lock);
     snprintf(c->etcd_token, sizeof(c->etcd_token), "%s",
@@ -313,7 +313,7 @@ int admin_shards(struct fleet *c, unsigned site, const struct shard_step *step,
     client_reply_init(&reply);
     /* A member that is cut off answers with an old map, so the next request asks another one. */
     for (uint64_t turns = random_id() % FLEET_NODES_MAX; turns > 0; turns--)
-        client_turn(client);
+        client_rotate_endpoint(client);
     int code =
         step ? send_step(client, step, &reply, err) : client_read(client, "/shards", &reply, err);
     if (code == 0)

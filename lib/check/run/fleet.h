@@ -112,10 +112,10 @@ struct fleet {
     unsigned count, first_count; /* of all nodes, and of those with which each site began */
     unsigned crashed_steps;      /* a bit for each kind of step at which a node was crashed */
     struct fleet_repairs repairs;
-    atomic_uint damage_turns; /* incremented before and after each fault that damages a member */
-    int signals;              /* signalfd; -1: none */
-    atomic_bool interrupted;  /* SIGINT or SIGTERM was received */
-    bool failed;              /* a failure ended the run; see fleet_fail */
+    atomic_uint damage_sequence; /* incremented before and after each fault that damages a member */
+    int signals;                 /* signalfd; -1: none */
+    atomic_bool interrupted;     /* SIGINT or SIGTERM was received */
+    bool failed;                 /* a failure ended the run; see fleet_fail */
     char why[FLEET_TEXT_BYTES];
 };
 

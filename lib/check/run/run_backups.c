@@ -36,8 +36,8 @@ struct run_backups {
     atomic_bool stop;
     struct taken taken[BACKUPS_MAX];
     unsigned count, tries;
-    unsigned damage_turns; /* the fleet's, when the attempt began */
-    struct err wrong;      /* the first backup that was corrupt or differed from the majority */
+    unsigned damage_sequence; /* the fleet's, when the attempt began */
+    struct err wrong;         /* the first backup that was corrupt or differed from the majority */
 };
 
 /* ---- taking backups ---- */
@@ -52,7 +52,8 @@ static bool stopped(void *backups)
 static void note(void *backups, const struct err *what)
 {
     struct run_backups *b = backups;
-    const bool damaged = b->damage_turns % 2 == 1 || b->damage_turns != b->run->fleet.damage_turns;
+    const bool damaged =
+        b->damage_sequence % 2 == 1 || b->damage_sequence != b->run->fleet.damage_sequence;
     if (what->code == ERR_CORRUPT && !damaged && b->wrong.code == 0)
         b->wrong = *what;
 }
@@ -66,7 +67,7 @@ static void take(struct run_backups *b)
     buf_init(&urls, (size_t)FLEET_NODES_MAX * (LIMIT_URL_BYTES + 1));
     fleet_urls(&b->run->fleet, b->tries++, false, &urls);
     snprintf(t->path, sizeof(t->path), "%s/backup%u.db", b->run->dir, b->count + 1);
-    b->damage_turns = b->run->fleet.damage_turns;
+    b->damage_sequence = b->run->fleet.damage_sequence;
     t->asked_us = recorder_now_us(&b->run->recorder);
     const struct backup_options how = {.endpoints = (const char *)urls.data,
                                        .cluster = b->run->fleet.clusters[0],

@@ -148,7 +148,7 @@ static bool run_entry(struct run *r, const struct schedule_entry *entry, uint64_
     r->fault = set->name;
     load_set_calm(&r->load, false);
     const bool damages = fault_set_needs(set) & FAULT_OF_HEALING;
-    r->fleet.damage_turns += damages;
+    r->fleet.damage_sequence += damages;
     uint64_t until = clock_now_us() + (uint64_t)entry->for_ms * 1000;
     until = until < end_us ? until : end_us;
     fault_group_begin(&group, set, &r->fleet, r->site, r->observers[r->site], entry->seed);
@@ -162,7 +162,7 @@ static bool run_entry(struct run *r, const struct schedule_entry *entry, uint64_
                              : run_wait(r, until, faults, set->count);
     if (!e->gray)
         e->during = take_latency(r, nullptr);
-    r->fleet.damage_turns += damages;
+    r->fleet.damage_sequence += damages;
     fault_group_end(&group);
     fault_group_describe(&group, e->text, sizeof(e->text));
     e->to_us = recorder_now_us(&r->recorder);

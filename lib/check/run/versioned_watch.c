@@ -219,7 +219,7 @@ void watcher_run(struct worker *w, uint32_t which)
             begin_anew(&t);
         bool streams = load_speaks_etcd(w->load) || prng_chance(&w->prng, 1, 2);
         after_call(&t, streams ? stream(&t) : long_poll(&t, POLL_MS));
-        client_turn(w->client);
+        client_rotate_endpoint(w->client);
         worker_rest((uint32_t)prng_below(&w->prng, PAUSE_MS));
     }
     if (which == 0)

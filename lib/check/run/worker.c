@@ -167,7 +167,7 @@ void worker_go_on(struct worker *w, enum record_end end, bool unmet)
     } else {
         w->failures = 0;
         if (prng_chance(&w->prng, 1, 4))
-            client_turn(w->client);
+            client_rotate_endpoint(w->client);
     }
 }
 

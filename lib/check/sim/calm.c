@@ -76,7 +76,7 @@ static void settle(struct sim *s)
     struct sim_plan *p = &s->plan;
     uint64_t generation = s->generation, until_us = s->now_us + SIM_SETTLE_US;
     p->link_min_us = p->disk_min_us = p->value_scale = 1;
-    p->link_range_us = p->disk_range_us = p->state_range_us = p->turn_range_us = SIM_QUICK_US;
+    p->link_range_us = p->disk_range_us = p->state_range_us = p->iteration_range_us = SIM_QUICK_US;
     p->think_us = p->call_us = SIM_QUICK_US;
     for (raft_id id = 1; id <= s->node_count; id++) {
         if (s->nodes[id].replica)

@@ -74,9 +74,9 @@ static void watch(struct sim_node *n)
     u->watched_us = s->now_us;
 }
 
-void sim_health_turn(struct sim_node *n)
+void sim_health_iterate(struct sim_node *n)
 {
-    if (health_turn(&n->health, sim_clock(n)))
+    if (health_iterate(&n->health, sim_clock(n)))
         n->tells = n->health.troubles;
     watch(n);
 }

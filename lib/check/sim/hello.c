@@ -241,8 +241,8 @@ void sim_discovery_poll(struct sim_node *n)
         discovery_poll(n->discovery, sim_clock(n));
 }
 
-void sim_discovery_turn(struct sim_node *n)
+void sim_discovery_iterate(struct sim_node *n)
 {
     if (is_active(n))
-        discovery_turn(n->discovery, sim_clock(n));
+        discovery_iterate(n->discovery, sim_clock(n));
 }

@@ -107,7 +107,7 @@ void sim_hellos_free(struct sim *s);
 void sim_discovery_start(struct sim_node *n);
 void sim_discovery_end(struct sim_node *n);
 void sim_discovery_poll(struct sim_node *n);
-void sim_discovery_turn(struct sim_node *n);
+void sim_discovery_iterate(struct sim_node *n);
 
 /* address_changes.c */
 bool sim_may_change_address(const struct sim_node *n);

@@ -117,10 +117,12 @@ void sim_node_after(struct sim_node *n)
     if (wake_us != n->wake_us)
         n->due_us[SIM_DUE_WAKE] = wake_us == UINT64_MAX ? UINT64_MAX : global_time(n, wake_us);
     n->wake_us = wake_us;
-    if (wake_us == 0 && n->due_us[SIM_DUE_TURN] == UINT64_MAX) /* work waits for a loop iteration */
-        n->due_us[SIM_DUE_TURN] = s->now_us + sim_draw(&s->state, 0, s->plan.turn_range_us);
+    if (wake_us == 0 &&
+        n->due_us[SIM_DUE_ITERATION] == UINT64_MAX) /* work waits for a loop iteration */
+        n->due_us[SIM_DUE_ITERATION] =
+            s->now_us + sim_draw(&s->state, 0, s->plan.iteration_range_us);
     if (wake_us == 0)
-        n->due_us[SIM_DUE_WAKE] = n->due_us[SIM_DUE_TURN];
+        n->due_us[SIM_DUE_WAKE] = n->due_us[SIM_DUE_ITERATION];
     audit_standstill(n);
     if (n->calls++ % SIM_AUDIT_CALLS == 0)
         audit_rest(n);
@@ -129,14 +131,14 @@ void sim_node_after(struct sim_node *n)
     unsettle(n);
 }
 
-static void turn(struct sim_node *n)
+static void iterate(struct sim_node *n)
 {
-    n->due_us[SIM_DUE_TURN] = UINT64_MAX;
+    n->due_us[SIM_DUE_ITERATION] = UINT64_MAX;
     n->ledger.wall_ms = sim_wall_ms(n);
     n->ledger.wall_read_us = sim_clock(n);
-    sim_zones_turn(n);
-    sim_health_turn(n);
-    sim_discovery_turn(n);
+    sim_zones_iterate(n);
+    sim_health_iterate(n);
+    sim_discovery_iterate(n);
 }
 
 void sim_node_space(struct sim_node *n)
@@ -164,15 +166,15 @@ void sim_node_next(struct sim_node *n)
     enum sim_due due = n->first;
     n->due = due;
     ASSERT(n->replica && n->due_us[due] <= s->now_us);
-    if (due != SIM_DUE_WAKE && due != SIM_DUE_TURN)
+    if (due != SIM_DUE_WAKE && due != SIM_DUE_ITERATION)
         n->due_us[due] = UINT64_MAX;
     switch (due) {
     case SIM_DUE_WAKE: /* every wakeup is followed by a loop iteration */
         replica_tick(n->replica, sim_clock(n), sim_wall_ms(n));
         audit_ticked(n);
-        turn(n);
+        iterate(n);
         break;
-    case SIM_DUE_TURN: turn(n); break;
+    case SIM_DUE_ITERATION: iterate(n); break;
     case SIM_DUE_DISK: sim_disk_done(n); break;
     case SIM_DUE_LOG_READ: sim_disk_read_done(n); break;
     case SIM_DUE_STATE: sim_state_evaluate(n); break;

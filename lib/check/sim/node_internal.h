@@ -13,7 +13,7 @@
 
 enum sim_due {
     SIM_DUE_WAKE,
-    SIM_DUE_TURN,
+    SIM_DUE_ITERATION,
     SIM_DUE_DISK,
     SIM_DUE_LOG_READ,
     SIM_DUE_STATE,

@@ -87,7 +87,7 @@ static void draw_speeds(struct sim_plan *p, struct prng *g)
     p->disk_slow = (uint32_t)ONE_OF(g, 2, 20);
     p->disk_slow_us = ONE_OF(g, 50000, 500000);
     p->state_range_us = ONE_OF(g, 20, 500, 20000);
-    p->turn_range_us = ONE_OF(g, 0, 100, 2000);
+    p->iteration_range_us = ONE_OF(g, 0, 100, 2000);
     /* In many runs the log is compacted every 10 to 100 entries or so, because most snapshot
      * bugs need many snapshots to appear. */
     p->flush_us = ONE_OF(g, 30000, 200000, 1000000);

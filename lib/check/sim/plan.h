@@ -32,7 +32,7 @@ struct sim_plan {
     uint32_t laggard;      /* the node that has a slow disk; 0: none */
     enum sim_file lagging; /* the file that is on that disk */
     uint64_t lag_us;       /* the extra delay of each access to it */
-    uint64_t state_range_us, turn_range_us;
+    uint64_t state_range_us, iteration_range_us;
     uint64_t flush_us;
     uint32_t memtable_rows, index_stride;
     uint64_t trailing, cache_bytes, apply_ahead_bytes, append_bytes, sending_bytes;

@@ -66,11 +66,11 @@ static void check_transfer(struct sim_node *n, raft_id to)
     l->zone_index = l->applied;
 }
 
-void sim_zones_turn(struct sim_node *n)
+void sim_zones_iterate(struct sim_node *n)
 {
     const struct raft *raft = replica_raft(n->replica);
     raft_id before = raft_transfer_target(raft);
-    replica_turn(n->replica, sim_clock(n), n->ledger.wall_ms);
+    replica_iterate(n->replica, sim_clock(n), n->ledger.wall_ms);
     if (before == 0 && raft_transfer_target(raft) != 0)
         check_transfer(n, raft_transfer_target(raft));
     struct ledger *l = &n->ledger;

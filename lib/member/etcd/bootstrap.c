@@ -419,7 +419,7 @@ static void note_caller(struct dropin *d)
     calls_forget_caller(d->member);
 }
 
-void bootstrap_turn(struct dropin *d)
+void bootstrap_iterate(struct dropin *d)
 {
     note_caller(d);
     if (d->id == 0)

@@ -79,7 +79,7 @@ bool dropin_withholds_log(const struct member *me, raft_id id)
            !raft_configuration_is_voter(raft_configuration_latest(replica_raft(me->replica)), id);
 }
 
-bool claims_turn(struct dropin *d)
+bool claims_iterate(struct dropin *d)
 {
     struct member *me = d->member;
     const struct membership *m = replica_membership(me->replica);

@@ -220,7 +220,7 @@ static void lead(struct dropin *d)
         copy(d);
 }
 
-void conversion_turn(struct dropin *d)
+void conversion_iterate(struct dropin *d)
 {
     struct member *me = d->member;
     uint64_t attempt = cluster_attempt(me->cluster_id);

@@ -144,17 +144,17 @@ static void timer_due(void *dropin)
     if (member_is_ending(me))
         return;
     if (!member_has_replica(me)) {
-        bootstrap_turn(d);
+        bootstrap_iterate(d);
     } else if (member_paused(me) || member_service(me) == SERVICE_REPAIRING) {
         busy = true;
     } else if (member_service(me) == SERVICE_CLOSED) {
-        conversion_turn(d);
-        claims_turn(d);
+        conversion_iterate(d);
+        claims_iterate(d);
     } else {
         keep_sealed(d, now_us);
-        busy |= claims_turn(d);
-        retention_turn(d, now_us);
-        key_count_turn(d, now_us);
+        busy |= claims_iterate(d);
+        retention_iterate(d, now_us);
+        key_count_iterate(d, now_us);
     }
     loop_timer_at(d->timer, now_us + (busy ? DROPIN_BUSY_US : DROPIN_IDLE_US));
 }

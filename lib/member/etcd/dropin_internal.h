@@ -198,7 +198,7 @@ bool dropin_may_decide(const struct dropin *d);
 bool dropin_propose(struct dropin *d, struct command *command, struct replica_answer *refusal);
 
 /* ---- key_count.c ---- */
-void key_count_turn(struct dropin *d, uint64_t now_us);
+void key_count_iterate(struct dropin *d, uint64_t now_us);
 
 /* ---- origin.c ---- */
 /* These run before the data directory is opened, and after the log has been. */
@@ -231,7 +231,7 @@ bool survey_is_member(const struct surveyed *s);
 
 /* ---- bootstrap.c ---- */
 int bootstrap_start(struct dropin *d, struct err *err);
-void bootstrap_turn(struct dropin *d);
+void bootstrap_iterate(struct dropin *d);
 void bootstrap_surveyed(struct dropin *d);
 /* Stops the node, so that it starts again without its files and takes part in this attempt. */
 void bootstrap_again(struct dropin *d, uint64_t attempt);
@@ -242,14 +242,14 @@ void reader_thread_post(struct dropin *d, enum reading_kind kind, void (*done)(s
 void reader_thread_close(struct dropin *d); /* waits for the thread */
 
 /* ---- conversion.c ---- */
-void conversion_turn(struct dropin *d);
+void conversion_iterate(struct dropin *d);
 void conversion_surveyed(struct dropin *d);
 
 /* ---- claims.c ---- */
-bool claims_turn(struct dropin *d); /* returns whether a member is unclaimed */
+bool claims_iterate(struct dropin *d); /* returns whether a member is unclaimed */
 void claims_surveyed(struct dropin *d);
 
 /* ---- retention.c ---- */
-void retention_turn(struct dropin *d, uint64_t now_us);
+void retention_iterate(struct dropin *d, uint64_t now_us);
 
 #endif

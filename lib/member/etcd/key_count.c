@@ -39,7 +39,7 @@ static void evaluated(struct work *w)
         c->known.index = 0;
 }
 
-void key_count_turn(struct dropin *d, uint64_t now_us)
+void key_count_iterate(struct dropin *d, uint64_t now_us)
 {
     struct key_count *c = &d->key_count;
     struct machine_stats m;

@@ -129,7 +129,7 @@ static void compact_by_count(struct dropin *d, uint64_t revisions, uint64_t now_
         compact(d, r->samples[i].version - revisions, r->samples[i].history_bytes);
 }
 
-void retention_turn(struct dropin *d, uint64_t now_us)
+void retention_iterate(struct dropin *d, uint64_t now_us)
 {
     keep_quota(d, now_us);
     if (d->options->retain_ms > 0)

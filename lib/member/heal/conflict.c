@@ -89,11 +89,11 @@ void conflict_begin(struct healing *h, const char *other)
     machine_flush_soon(me->machine, replica_applied_index(me->replica));
 }
 
-void heal_turn(struct member *me)
+void heal_iterate(struct member *me)
 {
     struct healing *h = me->healing;
     heal_terms(me);
-    findings_turn(h);
+    findings_iterate(h);
     if (replica_commit_conflict(me->replica) && !heal_has_conflict(me)) {
         MARK(LEADER_LACKS_COMMITTED);
         conflict_begin(h, "the leader");
@@ -108,7 +108,7 @@ void heal_terms_told(struct member *me, raft_id leader, const char *text)
     struct healing *h = me->healing;
     struct term_history leaders;
     term_history_decode(text, leader, &leaders);
-    heal_turn(me);
+    heal_iterate(me);
     if (heal_has_conflict(me))
         return;
     if (term_history_conflicts(&h->terms, &leaders)) {
@@ -123,7 +123,7 @@ void heal_terms_told(struct member *me, raft_id leader, const char *text)
 bool heal_admits_snapshot(struct member *me, const struct term_history *senders)
 {
     struct healing *h = me->healing;
-    heal_turn(me);
+    heal_iterate(me);
     if (!heal_has_conflict(me) && term_history_conflicts(&h->terms, senders)) {
         MARK(SNAPSHOT_LACKS_COMMITTED);
         conflict_begin(h, "the leader's snapshot");

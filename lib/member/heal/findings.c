@@ -153,7 +153,7 @@ void findings_follow_quarantine(struct healing *h)
     findings_store(h);
 }
 
-void findings_turn(struct healing *h)
+void findings_iterate(struct healing *h)
 {
     if (h->findings->read_failed)
         heal_state_damaged(h->member, h->findings->read_cause);
@@ -175,7 +175,7 @@ static void follow_state(struct healing *h)
         findings_set_extent(h, EXTENT_USABLE);
         replica_resume(me->replica, clock_now_us());
     }
-    findings_turn(h);
+    findings_iterate(h);
     if (m.damage.present || m.unwritable)
         heal_state_damaged(me, "kv.db has failed a check of its pages or its rows");
     findings_follow_quarantine(h);

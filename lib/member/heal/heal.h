@@ -24,8 +24,8 @@ int heal_take_log_error(struct member *me, struct err *err);
 int heal_take_state_error(struct member *me, struct err *err);
 /* Returns whether no file of the state is open. Once there is a replica, that is MEMBER_STATELESS. */
 bool heal_lacks_state(const struct member *me);
-bool heal_refuses_clients(
-    const struct member *me);       /* it serves no clients until a repair has ended */
+/* Returns whether this member serves no clients until a repair has ended. */
+bool heal_refuses_clients(const struct member *me);
 void heal_start(struct member *me); /* in place of the replica, in MEMBER_LOG_LOST */
 void heal_called_from(struct member *me, const char *url); /* a member of its cluster is there */
 void heal_replica_started(struct member *me);
@@ -33,7 +33,7 @@ void heal_replica_started(struct member *me);
 /* ---- while the member runs ---- */
 
 void heal_poll(struct member *me, uint64_t now_us);
-void heal_turn(struct member *me); /* needs a replica */
+void heal_iterate(struct member *me); /* needs a replica */
 /* These are for a fatal error. They restart the process if that leads to a repair, and otherwise return. */
 void heal_state_failed(struct member *me, const struct err *err);
 void heal_log_failed(struct member *me, const struct err *err);

@@ -157,7 +157,7 @@ struct damage_verdict findings_judge(struct healing *h);
 bool findings_go_on_without_state(struct healing *h,
                                   const struct repair_record *r); /* on any thread */
 void findings_follow_quarantine(struct healing *h);
-void findings_turn(struct healing *h);
+void findings_iterate(struct healing *h);
 void findings_poll(struct healing *h, uint64_t now_us);
 
 /* ---- scrub.c ---- */

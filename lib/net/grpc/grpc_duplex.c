@@ -159,11 +159,11 @@ void grpc_duplex_resume(struct grpc_stream *s)
 }
 
 /* Held requests have piled up over many iterations, so the limits on input do not limit this work. */
-void grpc_duplex_turn(struct grpc_server *server)
+void grpc_duplex_iterate(struct grpc_server *server)
 {
     if (TAILQ_EMPTY(&server->released))
         return;
-    uint64_t until_us = clock_now_us() + TURN_US;
+    uint64_t until_us = clock_now_us() + ITERATION_US;
     do {
         struct grpc_stream *s = TAILQ_FIRST(&server->released);
         TAILQ_REMOVE(&server->released, s, released_link);

@@ -2,7 +2,7 @@
  * Compressed requests (https://github.com/grpc/grpc/blob/master/doc/compression.md).
  *
  * A few kilobytes can stand for megabytes, so the limits on input do not limit this work. The server
- * therefore inflates one message at a time, and stops after TURN_US in each loop iteration. That
+ * therefore inflates one message at a time, and stops after ITERATION_US in each loop iteration. That
  * includes the handler's time, because decoding may cost more than inflating. Every message waits for
  * its turn in its compressed form, and the connections take turns, one message each. Uncompressed
  * messages that are large or streamed join that queue when too many complete in one iteration.
@@ -88,7 +88,7 @@ static size_t announced_size(struct slice in, size_t most)
     return size < most ? size : most;
 }
 
-/* Inflates for one turn, and then judges the output so far. */
+/* Inflates for one loop iteration, and then judges the output so far. */
 static enum grpc_status advance(struct grpc_stream *s, struct slice in, bool *done, struct err *err)
 {
     struct grpc_inflater *f = &s->server->inflater;
@@ -143,12 +143,12 @@ bool grpc_has_turn(struct grpc_stream *s, size_t bytes)
     return false;
 }
 
-void grpc_inflate_turn(struct grpc_server *server)
+void grpc_inflate_iterate(struct grpc_server *server)
 {
     struct grpc_inflater *f = &server->inflater;
     if (TAILQ_EMPTY(&f->waiting))
         return;
-    f->until_us = clock_now_us() + TURN_US;
+    f->until_us = clock_now_us() + ITERATION_US;
     do {
         if (!f->stream)
             occupy(f, TAILQ_FIRST(&TAILQ_FIRST(&f->waiting)->compressed));

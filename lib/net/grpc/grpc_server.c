@@ -120,11 +120,11 @@ static void flush_all(struct grpc_server *s)
 }
 
 /* Runs once in each loop iteration, after all replies of that iteration. */
-static void end_turn(void *server)
+static void end_iteration(void *server)
 {
     struct grpc_server *s = server;
-    grpc_duplex_turn(s);
-    grpc_inflate_turn(s);
+    grpc_duplex_iterate(s);
+    grpc_inflate_iterate(s);
     s->decoding = (struct decode_budget){};
     flush_all(s);
     if (!TAILQ_EMPTY(&s->released))
@@ -395,7 +395,7 @@ int grpc_server_start(struct loop *l, const struct grpc_server_options *options,
     TAILQ_INIT(&s->dirty);
     TAILQ_INIT(&s->released);
     TAILQ_INIT(&s->inflater.waiting);
-    loop_hook_add(l, LOOP_LAST, end_turn, s);
+    loop_hook_add(l, LOOP_LAST, end_iteration, s);
     s->look = loop_timer_new(l, look, s);
     loop_timer_at(s->look, loop_now_us(l) + LOOK_US);
     int code = set_up(s) ? start_listening(s, err)
@@ -456,7 +456,7 @@ void grpc_server_stop(struct grpc_server *s)
     io_threads_free(s->own_threads);
     buf_release(&s->frames);
     gzip_free(s->inflater.gzip);
-    loop_hook_remove(s->loop, LOOP_LAST, end_turn, s);
+    loop_hook_remove(s->loop, LOOP_LAST, end_iteration, s);
     loop_timer_free(s->look);
     nghttp2_session_callbacks_del(s->callbacks);
     nghttp2_option_del(s->option);

@@ -40,7 +40,7 @@ enum {
     RESETS_BURST = 1000,
     RESETS_RATE = 200,
     /* The time in one loop iteration for compressed requests, and again for those that were held. */
-    TURN_US = 5000,
+    ITERATION_US = 5000,
     LOOK_US = 1000000,
     SPARE_US = 1000000,  /* a connection that is idle this long may be closed to admit a new one */
     QUIET_US = 30000000, /* the timeout for progress of a transfer, and for the first frame */
@@ -62,7 +62,7 @@ struct grpc_inflater {
     struct grpc_stream *stream;      /* the call whose message is partly inflated, or NULL */
     struct buf out;                  /* that part */
     struct grpc_connections waiting; /* those whose list `compressed` is not empty */
-    uint64_t until_us;               /* when the current turn ends */
+    uint64_t until_us;               /* when the time of this loop iteration ends */
 };
 
 enum grpc_encoding { ENCODING_IDENTITY, ENCODING_GZIP, ENCODING_UNKNOWN };
@@ -209,8 +209,8 @@ void grpc_duplex_data(struct grpc_stream *s, struct slice bytes);
 /* Delivers the complete messages, and then the end of the requests, until the call is held. */
 void grpc_duplex_deliver(struct grpc_stream *s);
 void grpc_duplex_resume(struct grpc_stream *s); /* does so after a wait for a turn */
-/* Resumes the calls in the list `released` for TURN_US. It runs once in each loop iteration. */
-void grpc_duplex_turn(struct grpc_server *server);
+/* Resumes the calls in the list `released` for ITERATION_US. It runs once in each loop iteration. */
+void grpc_duplex_iterate(struct grpc_server *server);
 /* Ends the call if the server is quiet and the call's flow is `dispensable`. */
 void grpc_duplex_dismiss(struct grpc_stream *s);
 /* Ends the call if a message has stopped arriving, if it is `dispensable` and stays held, or if it
@@ -224,13 +224,13 @@ void grpc_backlog_trim(struct grpc_server *server);
 /* ---- grpc_inflate.c ---- */
 /* Inflates the complete message at `prefix`, whose flag is not 0, into `out`, which must be empty.
  * Returns GRPC_OK, or the status with which the call must end. If it sets s->awaits_inflater, there is
- * no result yet, and grpc_inflate_turn makes the caller ask again. */
+ * no result yet, and grpc_inflate_iterate makes the caller ask again. */
 enum grpc_status grpc_inflate(struct grpc_stream *s, const uint8_t *prefix, struct buf *out,
                               struct err *err);
 /* Returns whether an uncompressed message may be decoded now. Otherwise it waits in the same way. */
 bool grpc_has_turn(struct grpc_stream *s, size_t bytes);
-void grpc_inflate_turn(struct grpc_server *server); /* runs once in each loop iteration */
-void grpc_inflate_leave(struct grpc_stream *s);     /* the stream is being closed */
+void grpc_inflate_iterate(struct grpc_server *server); /* runs once in each loop iteration */
+void grpc_inflate_leave(struct grpc_stream *s);        /* the stream is being closed */
 
 /* ---- grpc_reply.c ---- */
 /* Ends a call with an error of the server's own, which says that the call had no effect. */

@@ -10,7 +10,7 @@ enum {
     DISCARD_WINDOW_BYTES = 64 << 10,
     KEPT_BYTES = 4096, /* of unparsed input that a client may have while memory is short */
     /* The overflow slots that each of the members' two lanes can keep. Together they are fewer than
-     * half, so that probes are still answered. */
+     * half, so that health probes are still answered. */
     LANE_SHARE = 24,
 };
 

@@ -114,7 +114,7 @@ static enum sender sender_of(const struct request *r)
     return o->stranger(o->self, &r->pub) ? SENDER_STRANGER : SENDER_USER;
 }
 
-/* A probe is answered without a slot. Probes may use only half of the overflow slots, because members
+/* A health probe is answered without a slot. Probes may use only half of the overflow slots, because members
  * need those too. */
 static bool find_slot(struct request *r, enum budget_level level)
 {
@@ -261,7 +261,8 @@ static bool has_turn(const struct request *r)
 {
     struct http_server *s = r->server;
     if (r->sender == SENDER_MEMBER)
-        return r->body.len <= LIMIT_HTTP_BODY_STEP_BYTES || s->turn_bytes <= LIMIT_HTTP_TURN_BYTES;
+        return r->body.len <= LIMIT_HTTP_BODY_STEP_BYTES ||
+               s->iteration_bytes <= LIMIT_HTTP_ITERATION_BYTES;
     /* One read can bring hundreds of pipelined requests, so those count however small they are. */
     bool pipelined = r->connection && r->connection->pipelined;
     return decode_budget_allows(&s->decoding, pipelined ? SIZE_MAX : r->body.len);
@@ -284,7 +285,7 @@ static bool hand_over(struct request *r)
         return false;
     }
     if (r->sender == SENDER_MEMBER) {
-        s->turn_bytes += r->body.len;
+        s->iteration_bytes += r->body.len;
         body_forget(r);
     } else if (r->body.len > 0 && !has_memory(r)) {
         limit_hit(HIT_REQUEST_MEMORY);

@@ -7,7 +7,7 @@
 
 /* Resumes the connections that are ready. A connection that becomes ready meanwhile waits for the
  * next iteration. */
-static void turn_begins(void *server)
+static void iteration_begins(void *server)
 {
     struct http_server *s = server;
     unsigned count = 0;
@@ -26,10 +26,10 @@ static void turn_begins(void *server)
     }
 }
 
-static void turn_ends(void *server)
+static void iteration_ends(void *server)
 {
     struct http_server *s = server;
-    s->turn_bytes = 0;
+    s->iteration_bytes = 0;
     s->decoding = (struct decode_budget){};
 }
 
@@ -78,8 +78,8 @@ int http_server_start(struct loop *l, const struct http_server_options *options,
     for (int phase = 0; phase < PHASES; phase++)
         TAILQ_INIT(&s->phases[phase]);
     TAILQ_INIT(&s->ready);
-    loop_hook_add(l, LOOP_FIRST, turn_begins, s);
-    loop_hook_add(l, LOOP_LAST, turn_ends, s);
+    loop_hook_add(l, LOOP_FIRST, iteration_begins, s);
+    loop_hook_add(l, LOOP_LAST, iteration_ends, s);
     int code = options->threads ? 0 : io_threads_new(l, 0, &s->own_threads, err);
     if (s->own_threads)
         s->options.threads = s->own_threads;
@@ -155,8 +155,8 @@ void http_server_stop(struct http_server *s)
         if (!TAILQ_EMPTY(&s->phases[phase]))
             dismiss(TAILQ_FIRST(&s->phases[phase]));
     io_threads_free(s->own_threads);
-    loop_hook_remove(s->loop, LOOP_FIRST, turn_begins, s);
-    loop_hook_remove(s->loop, LOOP_LAST, turn_ends, s);
+    loop_hook_remove(s->loop, LOOP_FIRST, iteration_begins, s);
+    loop_hook_remove(s->loop, LOOP_LAST, iteration_ends, s);
     loop_timer_free(s->timer);
     mem_free(s);
 }

@@ -162,7 +162,7 @@ struct http_server_options {
      * however many clients are connected, and their connections are never closed to admit a
      * client. NULL means that there are no members. */
     bool (*member)(void *self, const struct http_request *head);
-    /* Returns whether the request is a probe, which only asks about this server's condition. A
+    /* Returns whether the request is a health probe, which only asks about this server's condition. A
      * probe is answered even when clients occupy all connection slots, because a refusal would
      * suggest that the server is unhealthy. Its connection is then closed. NULL means that there
      * are no probes. */

@@ -14,7 +14,7 @@
  *
  * HEAD     The TLS handshake, the request line and the headers are arriving.
  * DOOR     The same, but all client slots are taken. The connection has an overflow slot until its
- *          first request shows whether it is a member, a probe or a client.
+ *          first request shows whether it is a member, a health probe or a client.
  * BUSY     The handler has the request or streams its response, and is responsible for deadlines.
  * REPLY    Output is waiting for the client. No further request is parsed meanwhile.
  * KEPT     The same as IDLE, for a member's connection.
@@ -120,8 +120,8 @@ struct http_server {
     unsigned pending, streams, connections;
     unsigned taken[SLOTS];
     struct intake intake;
-    uint64_t reply_bytes; /* of large replies that are being sent to clients */
-    uint64_t turn_bytes;  /* of members' bodies handled in this loop iteration */
+    uint64_t reply_bytes;     /* of large replies that are being sent to clients */
+    uint64_t iteration_bytes; /* of members' bodies handled in this loop iteration */
     struct decode_budget decoding;
     uint64_t refused;
     char date[40]; /* the header line for the second `date_s` */

@@ -374,7 +374,7 @@ struct audit_file_stats audit_file_stats(struct audit_file *f)
     return stats;
 }
 
-void audit_file_turn(struct audit_file *f)
+void audit_file_iterate(struct audit_file *f)
 {
     if (f)
         worker_flush(f->worker);

@@ -31,7 +31,8 @@ struct audit_file_stats {
 
 /* The remaining functions accept NULL. */
 struct audit_file_stats audit_file_stats(struct audit_file *f);
-void audit_file_turn(struct audit_file *f); /* hands the lines of a loop iteration to the thread */
+void audit_file_iterate(
+    struct audit_file *f); /* hands the lines of a loop iteration to the thread */
 void audit_file_reopen(struct audit_file *f);
 /* Waits up to half a second for the queued lines. Later lines are dropped. */
 void audit_file_stop(struct audit_file *f);

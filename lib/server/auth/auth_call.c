@@ -397,7 +397,7 @@ static const char *request_flaw(const struct server *s, const struct api_request
         return "a name must be valid UTF-8";
     if (has_token(c->user) || has_token(c->role))
         return TOKEN_AS_NAME;
-    const bool as_etcd = q->etcd_limits && server_replaces_etcd(s);
+    const bool as_etcd = q->via_etcd && server_replaces_etcd(s);
     if (!as_etcd && ((c->action == AUTH_USER_ADD && is_dot_segment(c->user)) ||
                      (c->action == AUTH_ROLE_ADD && is_dot_segment(c->role))))
         return "a name must not be '.' or '..', because a URL could not address it";
@@ -424,7 +424,7 @@ void auth_change_serve(struct server *s, struct api_call *call)
     c->inner.call.request.redirect = false;
     c->change = q->auth_change.change;
     /* Only etcd's API lets a client bring the hash of a password, which then replaces it. */
-    if (!q->etcd_limits || q->auth_change.password.data ||
+    if (!q->via_etcd || q->auth_change.password.data ||
         (action != AUTH_USER_ADD && action != AUTH_USER_PASSWORD))
         c->change.secret = (struct slice){};
     c->makes_token = action == AUTH_TOKEN_ADD || action == AUTH_LOGIN ||

@@ -150,7 +150,7 @@ bool guard_await_switch(struct server *s, struct api_call *call)
     return true;
 }
 
-void guard_turn(struct server *s)
+void guard_iterate(struct server *s)
 {
     struct switch_waits all = STAILQ_HEAD_INITIALIZER(all);
     struct switch_wait *w;
@@ -252,7 +252,7 @@ static bool has_expired(const struct auth *auth, const struct api_request *q)
 {
     const uint64_t credential = q->caller.who.credential;
     const struct auth_token *t = credential ? auth_token(auth, credential) : nullptr;
-    return t && !(t->login && q->etcd_limits) && is_past_expiry(t);
+    return t && !(t->login && q->via_etcd) && is_past_expiry(t);
 }
 
 static uint64_t login_ttl_ms(const struct server *s)

@@ -9,7 +9,7 @@
 
 enum {
     HEAD_BYTES = 1 + 4,
-    ETCD_LIMITS = 1,
+    VIA_ETCD = 1,
     WRITTEN = 0,
     FAILED = 1,
     ALONE = 2,
@@ -61,7 +61,7 @@ void bundle_write_append(const struct api_request *q, struct buf *out)
     size_t len = command_encoded_bytes(&c);
     int code = buf_reserve(out, HEAD_BYTES + len);
     ASSERT(code == 0);
-    head_put(out->data + out->len, q->etcd_limits ? ETCD_LIMITS : 0, len);
+    head_put(out->data + out->len, q->via_etcd ? VIA_ETCD : 0, len);
     command_encode(&c, out->data + out->len + HEAD_BYTES);
     out->len += HEAD_BYTES + len;
 }
@@ -100,11 +100,11 @@ bool bundle_write_next(struct slice *rest, struct api_request *q, struct command
 {
     struct slice after = *rest, encoded;
     unsigned flags;
-    if (!item_next(&after, &flags, &encoded) || flags > ETCD_LIMITS ||
+    if (!item_next(&after, &flags, &encoded) || flags > VIA_ETCD ||
         encoded.len > BUNDLE_WRITE_BYTES || command_decode(encoded, storage, nullptr) != 0 ||
         storage->seq > API_NUMBER_MAX || !bundle_admits(storage) || !request_of(storage, q))
         return false;
-    q->etcd_limits = flags == ETCD_LIMITS;
+    q->via_etcd = flags == VIA_ETCD;
     *rest = after;
     return true;
 }

@@ -7,7 +7,7 @@
  *     result  = 0 u8, index u64, as in command_reply.h  |  1 u8, an error as in shard_codec.h  |  2 u8
  *
  * The last result says that the write has changed nothing and has returned too much, so it must be sent again alone.
- * Integers are little endian. The only flag is 1, for api_request.etcd_limits.
+ * Integers are little endian. The only flag is 1, for api_request.via_etcd.
  */
 #ifndef RAFTKV_SERVER_BUNDLE_CODEC_H
 #define RAFTKV_SERVER_BUNDLE_CODEC_H

@@ -8,7 +8,7 @@
 
 /* The time for submitting forwarded writes in one loop iteration. Members bypass the limit on the
  * input of a loop iteration, but the writes of their clients must not hold up the heartbeats. */
-enum { TURN_US = 25000 };
+enum { ITERATION_US = 25000 };
 
 struct served {
     struct api_call *outer;
@@ -80,7 +80,8 @@ static void prepare(struct served *b, struct served_write *w)
 static void submit_waiting(struct bundle_turns *t)
 {
     struct served_write *w;
-    while ((w = STAILQ_FIRST(&t->waiting)) != nullptr && (t->spent_us < TURN_US || t->stopped)) {
+    while ((w = STAILQ_FIRST(&t->waiting)) != nullptr &&
+           (t->spent_us < ITERATION_US || t->stopped)) {
         const uint64_t began_us = clock_now_us();
         STAILQ_REMOVE_HEAD(&t->waiting, link);
         server_submit(t->server, &w->call);

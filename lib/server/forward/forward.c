@@ -244,7 +244,7 @@ static void timer_fired(void *server)
     forwarder_expire(s->forwarder, clock_now_us());
 }
 
-void forward_turn(struct server *s, uint64_t now_us)
+void forward_iterate(struct server *s, uint64_t now_us)
 {
     const struct forward_view view = view_of(s, now_us);
     forwarder_poll(s->forwarder, &view);

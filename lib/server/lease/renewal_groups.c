@@ -40,7 +40,7 @@ static void group_free(struct group *g)
 static void propose_call(struct server *s, struct api_call *call, uint64_t deadline_us)
 {
     const struct kv_write w = kv_write_of(call, deadline_us);
-    kv_write_resume(s, &w, WRITE_PROBED);
+    kv_write_resume(s, &w, WRITE_PRECHECKED);
 }
 
 static void propose_each(struct server *s, struct group *g)

@@ -148,7 +148,7 @@ static void load(struct mover *m, uint64_t now_us)
     const struct api_call call = own_call(m, API_MIRROR_STATUS, loaded);
     m->loading = true;
     mover_read(m->server, mem_dup(&call, sizeof(call)), nullptr);
-    mover_wake(m, 0); /* the replica has had its turn in this iteration */
+    mover_wake(m, 0); /* the replica has already run in this iteration */
 }
 
 /* ---- steps ---- */
@@ -211,7 +211,7 @@ static void propose(struct mover *m, const struct mirror_step *step,
         api_finish_error(&c->call, &e);
     } else if (is_admitted(member_replica(m->server->member), step, &command, cost, &refusal)) {
         kv_write_propose(m->server, &c->call, &command);
-        mover_wake(m, 0); /* the replica may have had its turn in this iteration */
+        mover_wake(m, 0); /* the replica may have already run in this iteration */
     } else {
         error_from_answer(&e, &refusal);
         api_finish_error(&c->call, &e);
@@ -274,7 +274,7 @@ void mover_step(struct mover *m, const struct mirror_step *step, mover_step_ende
     call.request.read.consistency = API_STALE;
     m->steps++;
     kv_read_submit(m->server, mem_dup(&call, sizeof(call)), &kind, read);
-    mover_wake(m, 0); /* the replica may have had its turn in this iteration */
+    mover_wake(m, 0); /* the replica may have already run in this iteration */
 }
 
 int mover_promote(struct mover *m, kv_version above, mover_step_ended *ended, struct err *err)
@@ -303,7 +303,7 @@ static void thaw_if_due(struct mover *m, uint64_t now_us)
     mover_wake(m, m->thaw_us);
 }
 
-void mirror_turn(struct server *s, uint64_t now_us)
+void mirror_iterate(struct server *s, uint64_t now_us)
 {
     struct mover *m = s->mover;
     const struct replica *replica = member_replica(s->member);
@@ -318,7 +318,7 @@ void mirror_turn(struct server *s, uint64_t now_us)
         m->load_us = 0;
         watch_again(m);
     }
-    mover_change_turn(m, now_us);
+    mover_change_iterate(m, now_us);
     if (!mover_is_current(m)) {
         load(m, now_us);
     } else if (m->term > 0 && m->record.side.role != MIRROR_NONE) {
@@ -347,7 +347,7 @@ struct mover *mirror_new(struct server *s)
 void mirror_stop(struct mover *m)
 {
     m->term = 0;
-    mover_change_turn(m, clock_now_us());
+    mover_change_iterate(m, clock_now_us());
 }
 
 void mirror_free(struct mover *m)

@@ -296,7 +296,7 @@ static void await_change(struct mover *m, bool late)
                   "its result");
 }
 
-void mover_change_turn(struct mover *m, uint64_t now_us)
+void mover_change_iterate(struct mover *m, uint64_t now_us)
 {
     enum { POLL_US = 50000 }; /* a silence ends with no event */
     const struct api_call *call = m->change.call;

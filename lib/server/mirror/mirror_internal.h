@@ -94,6 +94,6 @@ void mover_ask(struct mover *m,
 
 /* ---- mirror_call.c ---- */
 
-void mover_change_turn(struct mover *m, uint64_t now_us);
+void mover_change_iterate(struct mover *m, uint64_t now_us);
 
 #endif

@@ -266,7 +266,7 @@ static void propose(struct shards *h, const struct shard_step *step, const uint6
     } else if (is_admitted(member_replica(h->server->member), step, &command, cost_bytes,
                            &refusal)) {
         kv_write_propose(h->server, &c->call, &command);
-        shards_wake(h, 0); /* the replica may have had its turn in this iteration */
+        shards_wake(h, 0); /* the replica may have already run in this iteration */
     } else {
         error_from_answer(&e, &refusal);
         api_finish_error(&c->call, &e);
@@ -326,7 +326,7 @@ static void purge(struct shards *h)
     call.request.read.consistency = API_STALE;
     h->steps++;
     kv_read_submit(h->server, mem_dup(&call, sizeof(call)), &kind, mem_zalloc(sizeof(uint64_t)));
-    shards_wake(h, 0); /* the replica has had its turn in this iteration */
+    shards_wake(h, 0); /* the replica has already run in this iteration */
 }
 
 /* ---- each loop iteration ---- */
@@ -366,7 +366,7 @@ static void take_own_step(struct shards *h, uint64_t now_us)
     }
 }
 
-void shards_turn(struct server *s, uint64_t now_us)
+void shards_iterate(struct server *s, uint64_t now_us)
 {
     struct shards *h = s->shards;
     const struct state_header *header = shards_header(h);

@@ -227,7 +227,7 @@ static void request(struct codec *c, struct decoded_request *d)
     FIELD(c, q->timeout_ms, API_TIMEOUT_MAX_MS);
     NUMBER(c, q->caller.who.user);
     FIELD(c, q->caller.who.credential, q->caller.who.user > 0 ? UINT64_MAX : 0);
-    FLAG(c, q->etcd_limits);
+    FLAG(c, q->via_etcd);
     session(c, &q->session);
     FIELD(c, q->read.consistency, API_STALE);
     FIELD(c, q->read.min_index, API_NUMBER_MAX);

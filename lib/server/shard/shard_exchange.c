@@ -416,7 +416,7 @@ void shards_ask(struct shards *h, uint64_t now_us)
             p->asking = true;
             p->ask_us = now_us + (is_partner(h->map, id) ? PAUSE_MOVE_US : PAUSE_US);
             shards_read(h->server, &x->call, API_LINEARIZABLE, keep_side);
-            shards_wake(h, 0); /* the replica has had its turn in this iteration */
+            shards_wake(h, 0); /* the replica has already run in this iteration */
         }
         shards_wake(h, p->ask_us);
     }

@@ -310,8 +310,8 @@ static void explain_lease(struct walk *w, const struct buf *home)
     }
     api_error_set(&w->error, ERR_CROSS_SHARD, OUTCOME_NONE,
                   "lease %" PRIu64 " belongs to another shard than the key; %s", w->lease,
-                  w->call->request.etcd_limits ? "grant the lease at a node of the key's shard"
-                                               : "name the key when you grant the lease");
+                  w->call->request.via_etcd ? "grant the lease at a node of the key's shard"
+                                            : "name the key when you grant the lease");
     end_with(w, (struct api_response){.error = &w->error});
 }
 

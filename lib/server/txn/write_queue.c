@@ -143,7 +143,7 @@ static void release_deferred(struct write_queue *q)
     }
 }
 
-void write_queue_turn(struct write_queue *q)
+void write_queue_iterate(struct write_queue *q)
 {
     if (!member_has_replica(q->server->member)) {
         write_queue_stop(q);
@@ -173,9 +173,9 @@ void write_queue_turn(struct write_queue *q)
         loop_timer_at(q->timer, now_us < until_us ? now_us + POLL_US : 0);
 }
 
-static void turn_due(void *queue)
+static void iteration_due(void *queue)
 {
-    write_queue_turn(queue);
+    write_queue_iterate(queue);
 }
 
 /* ---- entering the queue ---- */
@@ -296,7 +296,7 @@ struct write_queue *write_queue_new(struct server *s)
 {
     struct write_queue *q = mem_zalloc(sizeof(*q));
     q->server = s;
-    q->timer = loop_timer_new(s->loop, turn_due, q);
+    q->timer = loop_timer_new(s->loop, iteration_due, q);
     q->fair = fair_queue_new();
     return q;
 }

@@ -1,10 +1,10 @@
 /*
  * The path of a client's write to the log. kv_write_resume takes a write from its stage as far as it can go:
  *
- *   NEW --> PROBED --> FIRST --+--> proposed or forwarded --> its result
- *    ^        the queue        |        ^    |
- *    |                         '--> MEASURED |
- *    '---------------- deferred <------------' it has had no effect, for a reason that may pass
+ *   NEW --> PRECHECKED --> FIRST --+--> proposed or forwarded --> its result
+ *    ^            the queue        |        ^    |
+ *    |                             '--> MEASURED |
+ *    '-------------------- deferred <------------' it has had no effect, for a reason that may pass
  *
  * policy/write_choice.h decides at each step. Whatever a write waits for, it waits in one queue, which has one bound on its
  * memory. Writes take turns there by their size, between classes, users and clients (policy/fair_queue.h). A write that is still
@@ -19,9 +19,9 @@
 
 enum write_stage {
     WRITE_NEW,
-    WRITE_PROBED,   /* its keys are not known to be damaged; it needs a turn */
-    WRITE_FIRST,    /* it has waited, and has the turn */
-    WRITE_MEASURED, /* `cost` is valid */
+    WRITE_PRECHECKED, /* its keys are not known to be damaged; it needs a turn */
+    WRITE_FIRST,      /* it has waited, and has the turn */
+    WRITE_MEASURED,   /* `cost` is valid */
 };
 
 enum { WRITE_COST = 256 }; /* a write costs about as much as so many more bytes */
@@ -63,7 +63,7 @@ struct write_queue_stats {
 struct write_queue *write_queue_new(struct server *s);
 void write_queue_stop(struct write_queue *q); /* refuses the writes that wait */
 void write_queue_free(struct write_queue *q);
-void write_queue_turn(struct write_queue *q);
+void write_queue_iterate(struct write_queue *q);
 struct write_queue_stats write_queue_stats(const struct write_queue *q);
 void write_queue_count_refusal(struct write_queue *q);
 bool write_queue_has(const struct write_queue *q, enum write_class class);
@@ -112,8 +112,8 @@ void write_limits_measure(struct write_limits *l, const struct kv_write *w);
 
 /* ---- other files ---- */
 
-/* write_probe.c: returns true if it has taken the call, to refuse it or to resume it. */
-bool write_probe_takes(struct server *s, const struct kv_write *w);
+/* write_precheck.c: returns true if it has taken the call, to refuse it or to resume it. */
+bool write_precheck_takes(struct server *s, const struct kv_write *w);
 /* forward.c: like forward_call, but with what is left of the write's timeout. */
 void forward_write(struct server *s, const struct kv_write *w);
 /* txn_read.c: measures the deletes of `steps` for `inner`, which has been initialized as a read. */

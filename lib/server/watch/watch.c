@@ -27,7 +27,7 @@ void watcher_end(struct watcher *w, const struct api_error *e)
     struct api_call *call = w->call;
     watcher_detach(w);
     watcher_move(w, nullptr);
-    watch_probe_forget(w);
+    watch_read_index_forget(w);
     TAILQ_REMOVE(&ws->all, w, all_link);
     TAILQ_REMOVE(kind_of(w), w, kind_link);
     ws->open--;
@@ -211,7 +211,7 @@ void watch_serve(struct server *s, struct api_call *call)
     ws->etcd_open += call->request.watch->etcd;
     if (ws->open++ == 0)
         loop_timer_at(ws->sweep, now_us + SWEEP_US);
-    ws->probe_wanted = ws->local_due = true;
+    ws->read_index_wanted = ws->local_due = true;
 }
 
 void watcher_begin(struct watcher *w, uint64_t now_us)
@@ -269,7 +269,7 @@ static void sweep_watcher(struct watcher *w, uint64_t now_us)
                          "this node could not confirm in time that it is up to date");
         else if (patient && w->call->responder->gone(w->call))
             watcher_end(w, nullptr);
-    } else if (!patient && watch_probe_overdue(ws, now_us)) {
+    } else if (!patient && watch_read_index_overdue(ws, now_us)) {
         watcher_fail(
             w, ERR_NO_LEADER,
             "this node cannot confirm with a leader that it is up to date; use another node");
@@ -306,7 +306,7 @@ static void sweep(void *watches)
     sweep_some(&ws->etcd, MIN(ws->etcd_open, SWEEP_ETCD_WATCHES), now_us);
     if (ws->open == 0)
         return;
-    watch_probe_tick(ws, now_us);
+    watch_read_index_tick(ws, now_us);
     ws->local_due = true;
     loop_timer_at(ws->sweep, now_us + SWEEP_US);
     loop_wake_send(ws->wake);

@@ -1,15 +1,15 @@
 /*
  * The private state of the watches:
  *
- *   watch.c           their beginning and end
- *   watch_schedule.c  the scheduling of passes
- *   watch_admit.c     the checks of their arguments and of their number
- *   watch_probe.c     the read index that they share
- *   watch_feed.c      the delivery of events, and the memory that undelivered ones take
- *   watch_pass.c      the reads on the state machine thread
- *   watch_scan.c      the one among them that serves the watchers which are behind
- *   watch_shard.c     the versions of which a shard has the events
- *   watch_index.c     the tree that finds the feeds of a key
+ *   watch.c             their beginning and end
+ *   watch_schedule.c    the scheduling of passes
+ *   watch_admit.c       the checks of their arguments and of their number
+ *   watch_read_index.c  the read index that they share
+ *   watch_feed.c        the delivery of events, and the memory that undelivered ones take
+ *   watch_pass.c        the reads on the state machine thread
+ *   watch_scan.c        the one among them that serves the watchers which are behind
+ *   watch_shard.c       the versions of which a shard has the events
+ *   watch_index.c       the tree that finds the feeds of a key
  *
  * A watcher is a position, and takes its events from a feed. Watchers that are up to date share one
  * feed for each range and form. A watcher that is behind has a private feed, which is filled with one
@@ -165,7 +165,7 @@ struct watch_pass {
     bool expecting; /* the cluster is the target of a move, and may have been given the range */
 };
 
-enum watch_probe { PROBE_IDLE, PROBE_ASKED, PROBE_READY };
+enum watch_read_index { WATCH_READ_INDEX_IDLE, WATCH_READ_INDEX_ASKED, WATCH_READ_INDEX_READY };
 
 struct watches {
     struct server *server;
@@ -204,14 +204,14 @@ struct watches {
 
     /* Read indexes are numbered in rounds. */
     struct replica_request request;
-    enum watch_probe probe;
-    bool probe_wanted;
+    enum watch_read_index read_index_state;
+    bool read_index_wanted;
     /* The last round that was requested, obtained, and read after. */
     uint64_t asked, indexed, served;
     uint64_t served_us;
     uint64_t doubt_us; /* when a confirmation became due; 0: none is */
     raft_index stored; /* the durable index when the commit index was last asked for */
-    unsigned commit_probes;
+    unsigned commit_requests;
 };
 
 /* ---- watch.c ---- */
@@ -241,13 +241,14 @@ int watch_admit(const struct watches *ws, const struct api_watch *q,
                 uint8_t space[WATCH_BOUND_BYTES], struct watch_selection *selection,
                 struct err *err);
 
-/* ---- watch_probe.c ---- */
-void watch_probe_turn(struct watches *ws, struct replica *replica, uint64_t now_us);
-void watch_probe_tick(struct watches *ws, uint64_t now_us); /* regularly, while a watch is open */
+/* ---- watch_read_index.c ---- */
+void watch_read_index_iterate(struct watches *ws, struct replica *replica, uint64_t now_us);
+void watch_read_index_tick(struct watches *ws,
+                           uint64_t now_us); /* regularly, while a watch is open */
 /* Returns whether the node has gone too long without a confirmation that it is up to date. */
-bool watch_probe_overdue(const struct watches *ws, uint64_t now_us);
-void watch_probe_passed(struct watches *ws, uint64_t now_us); /* after each pass */
-void watch_probe_forget(struct watcher *w); /* withdraws its request for a confirmation */
+bool watch_read_index_overdue(const struct watches *ws, uint64_t now_us);
+void watch_read_index_passed(struct watches *ws, uint64_t now_us); /* after each pass */
+void watch_read_index_forget(struct watcher *w); /* withdraws its request for a confirmation */
 
 /* ---- watch_feed.c ---- */
 void watch_cursor_set(struct watch_cursor *c, kv_version version, struct slice key);

@@ -19,10 +19,11 @@ bool watches_read_refused(struct watches *w, const struct replica_request *r,
                           const struct replica_answer *a);
 /* Reports that the state has advanced, by entries or by a snapshot. */
 void watches_applied(struct watches *w);
-void watches_turn(struct watches *w, uint64_t now_us); /* at the end of each loop iteration */
+void watches_iterate(struct watches *w, uint64_t now_us); /* at the end of each loop iteration */
 /* Asks for a read index, and returns its round. It is asked for only once, and may be refused. */
-uint64_t watches_probe(struct watches *w);
-bool watches_probed(const struct watches *w, uint64_t round); /* this or a later one is applied */
+uint64_t watches_request_read_index(struct watches *w);
+bool watches_read_index_applied(const struct watches *w,
+                                uint64_t round); /* this or a later one is applied */
 /* Ends the watches whose users have lost the right to them. Those of etcd's API outlast evictions of logins. */
 void watches_check_rights(struct watches *w, bool only_evictions);
 struct watcher;

@@ -7,8 +7,8 @@
 #include "lib/server/watch/watch_feed_internal.h"
 
 enum {
-    TURN_DELIVERIES = 128, /* in one loop iteration; each may cost a system call at its end */
-    TURN_US = 1000,
+    ITERATION_DELIVERIES = 128, /* in one loop iteration; each may cost a system call at its end */
+    ITERATION_US = 1000,
     ARRIVAL_US = 10000, /* more watches are expected for this long after one has begun */
     GATHER_US = 40000,
     PATIENCE_US = 500000, /* a watcher that has begun this long ago waits for no others */
@@ -155,7 +155,7 @@ static void passed(struct work *work)
     publish_live(ws, !p->work.skipped, now_us);
     publish_slices(ws, now_us);
     watch_feeds_shed(ws, now_us);
-    watch_probe_passed(ws, now_us);
+    watch_read_index_passed(ws, now_us);
     while ((w = TAILQ_FIRST(&ws->starting)) != nullptr && w->round <= ws->served)
         watcher_begin(w, now_us);
     if (p->local)
@@ -237,17 +237,17 @@ void watches_applied(struct watches *ws)
 }
 
 /* The state machine accepts no work while a snapshot replaces its file. */
-void watches_turn(struct watches *ws, uint64_t now_us)
+void watches_iterate(struct watches *ws, uint64_t now_us)
 {
     struct replica *replica = member_replica(ws->server->member);
     struct watcher *w;
-    if (ws->open == 0 && ws->probe == PROBE_IDLE && !ws->probe_wanted && !ws->tree &&
-        locks_waiting(ws->server->locks) == 0)
+    if (ws->open == 0 && ws->read_index_state == WATCH_READ_INDEX_IDLE && !ws->read_index_wanted &&
+        !ws->tree && locks_waiting(ws->server->locks) == 0)
         return;
     replica_note_demand(replica, now_us);
-    watch_probe_turn(ws, replica, now_us);
+    watch_read_index_iterate(ws, replica, now_us);
     for (int n = 0; (w = TAILQ_FIRST(&ws->ready)) != nullptr; n++) {
-        if (n == TURN_DELIVERIES || (n > 0 && clock_now_us() > now_us + TURN_US)) {
+        if (n == ITERATION_DELIVERIES || (n > 0 && clock_now_us() > now_us + ITERATION_US)) {
             loop_wake_send(ws->wake);
             break;
         }

@@ -56,7 +56,7 @@ static int file_open(const char *path, struct backup_facts *out, sqlite3 **db, s
                          path);
     if (!S_ISREG(st.st_mode))
         return err_set(err, ERR_CORRUPT, "%s: not a regular file", path);
-    int code = sq_format_probe(path, &kv_format, &empty, err);
+    int code = sq_format_check_header(path, &kv_format, &empty, err);
     if (code == 0 && empty)
         code = err_set(err, ERR_CORRUPT, "%s: the file is empty", path);
     if (code == 0)

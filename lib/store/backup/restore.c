@@ -82,9 +82,9 @@ static int owner_read(const char *dir, char name[LIMIT_NAME_BYTES + 1], bool *un
     size_t space = strlen(dir) + sizeof("/raft.db");
     char *path = mem_alloc(space);
     snprintf(path, space, "%s/raft.db", dir);
-    /* Probe the file first, because SQLite would delete the WAL of an empty file. */
+    /* Check the file's header first, because SQLite would delete the WAL of an empty file. */
     int code = access(path, F_OK) == 0 || errno != ENOENT
-                   ? sq_format_probe(path, &log_format, &empty, err)
+                   ? sq_format_check_header(path, &log_format, &empty, err)
                    : 0;
     if (code == 0 && !empty)
         code = sq_open(path, SQ_WRITE, &db, err);

@@ -186,7 +186,7 @@ static int verify_database(struct snapshot_receiver *r, struct snapshot_cancel *
 {
     sqlite3 *db = nullptr;
     bool empty = false;
-    int code = sq_format_probe(r->file.path, &kv_format, &empty, err);
+    int code = sq_format_check_header(r->file.path, &kv_format, &empty, err);
     if (code == 0 && empty)
         code = bad(r, err, "the file is empty");
     if (code == 0)

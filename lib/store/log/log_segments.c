@@ -203,7 +203,7 @@ static int reader_open(const struct log_segments *g, struct log_segment_reader *
     char name[LOG_NAME_BYTES];
     char *path = data_dir_join(&g->home->dir, log_segment_name(g->home, r->id, "", name));
     bool empty = false;
-    int code = sq_format_probe(path, &log_format, &empty, err);
+    int code = sq_format_check_header(path, &log_format, &empty, err);
     if (code == 0 && !empty)
         code = sq_open(path, SQ_WRITE, &r->db, err);
     if (code == 0 && !empty)

@@ -135,7 +135,7 @@ static int create(struct log_store *s, const char *name, struct err *err)
 
 /* ---- the WAL ---- */
 
-static int turn_bit(struct data_dir *dir, const char *wal, uint64_t bit, struct err *err)
+static int flip_bit(struct data_dir *dir, const char *wal, uint64_t bit, struct err *err)
 {
     struct plain_file f;
     uint8_t byte = 0;
@@ -164,7 +164,7 @@ int log_wal_restore(struct data_dir *dir, struct wal_scan *scan, unsigned *resto
     /* There may be two bits to repair: one in the last commit, and one in a torn write after it.
      * Each repair makes one commit valid. */
     while ((code = wal_scan(wal, page_bytes, scan, err)) == 0 && scan->rotten_bit) {
-        code = turn_bit(dir, wal, scan->rotten_bit, err);
+        code = flip_bit(dir, wal, scan->rotten_bit, err);
         if (code)
             break;
         ++*restored;
@@ -257,7 +257,7 @@ static int open_database(struct log_store *s, const char *name, struct log_store
     char *path = data_dir_join(s->dir, "raft.db");
     bool empty = false;
     struct wal_scan scan;
-    int code = sq_format_probe(path, &log_format, &empty, err);
+    int code = sq_format_check_header(path, &log_format, &empty, err);
     if (code == 0 && empty && !name)
         code = err_set(err, ERR_CORRUPT, "%s: missing or empty", path);
     if (code == 0 && empty)

@@ -66,7 +66,8 @@ static bool journal_exists(const char *path)
     return exists;
 }
 
-int sq_format_probe(const char *path, const struct sq_format *format, bool *empty, struct err *err)
+int sq_format_check_header(const char *path, const struct sq_format *format, bool *empty,
+                           struct err *err)
 {
     /* This must run before SQLite opens the file, because closing our descriptor afterwards
      * would release SQLite's POSIX locks. */

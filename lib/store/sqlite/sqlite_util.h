@@ -96,7 +96,8 @@ struct sq_format {
 
 /* Checks the 100-byte file header without SQLite, so that no files are created beside a file
  * that is not ours. Sets `*empty` if the file is missing or has length 0. */
-int sq_format_probe(const char *path, const struct sq_format *format, bool *empty, struct err *err);
+int sq_format_check_header(const char *path, const struct sq_format *format, bool *empty,
+                           struct err *err);
 /* Sets `*empty` if the database has no contents and still has to be created. Otherwise returns
  * ERR_CORRUPT unless it has the given format. */
 int sq_format_check(sqlite3 *db, const struct sq_format *format, bool *empty, struct err *err);

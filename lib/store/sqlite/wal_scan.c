@@ -130,7 +130,7 @@ static bool frame_good(struct scan *s, const uint32_t before[2])
 /* ---- finding a flipped bit ---- */
 
 /* A search for the one bit whose flipping makes a frame valid and satisfies `wanted`. */
-struct turning {
+struct flipping {
     uint32_t before[2]; /* the checksums after the previous frame */
     bool (*wanted)(const struct scan *s, const void *argument);
     const void *argument;
@@ -150,7 +150,7 @@ static void suspect_add(struct suspects *all, const uint8_t *turned_frame, size_
 }
 
 /* Tries flipping one bit. The flip is kept only if it is the solution. */
-static bool turn(struct scan *s, struct turning *t, size_t bit)
+static bool flip(struct scan *s, struct flipping *t, size_t bit)
 {
     uint8_t mask = (uint8_t)(1U << (bit % 8));
     s->frame[bit / 8] ^= mask;
@@ -166,7 +166,7 @@ static bool turn(struct scan *s, struct turning *t, size_t bit)
 
 /* Tries the bits of the word at `at`. The word enters the two checksums with the factors
  * `times`, and a candidate bit must change them by `missing`. */
-static bool turn_in_word(struct scan *s, struct turning *t, size_t at, const uint32_t times[2],
+static bool flip_in_word(struct scan *s, struct flipping *t, size_t at, const uint32_t times[2],
                          const uint32_t missing[2])
 {
     uint32_t word = s->big_endian ? be32(s->frame + at) : le32(s->frame + at);
@@ -174,7 +174,7 @@ static bool turn_in_word(struct scan *s, struct turning *t, size_t at, const uin
         uint32_t more = word >> i & 1 ? 0 - (1U << i) : 1U << i;
         size_t byte = at + (s->big_endian ? 3 - i / 8 : i / 8);
         if (more * times[0] == missing[0] && more * times[1] == missing[1] &&
-            turn(s, t, byte * 8 + i % 8))
+            flip(s, t, byte * 8 + i % 8))
             return true;
     }
     return false;
@@ -182,10 +182,10 @@ static bool turn_in_word(struct scan *s, struct turning *t, size_t at, const uin
 
 /* Searches the whole frame. For the high bits of words, several different flips make the
  * checksums right, and `wanted` chooses among them. */
-static bool turn_one(struct scan *s, struct turning *t)
+static bool flip_one(struct scan *s, struct flipping *t)
 {
     for (size_t bit = (size_t)FRAME_AT_SALTS * 8; bit < (size_t)FRAME_HEADER_BYTES * 8; bit++)
-        if (turn(s, t, bit))
+        if (flip(s, t, bit))
             return true;
     if (!frame_of_generation(s) || sum_goes_on(s, t->before))
         return false;
@@ -196,7 +196,7 @@ static bool turn_one(struct scan *s, struct turning *t)
     uint32_t times[2] = {0, 1};
     for (size_t at = s->frame_bytes; at > 0;) {
         at = at == FRAME_HEADER_BYTES ? FRAME_AT_SALTS - 4 : at - 4;
-        if (turn_in_word(s, t, at, times, missing))
+        if (flip_in_word(s, t, at, times, missing))
             return true;
         uint32_t next = times[0] + times[1];
         times[0] = times[1];
@@ -265,8 +265,9 @@ static bool rot_undo(struct scan *s, const uint32_t before[2], struct wal_scan *
     if (out->rotten_bit) /* a scan reports only one bit */
         return false;
     struct sealed sealed = sealed_find(s, out->committed, out->frames);
-    struct turning t = {.before = {before[0], before[1]}, .wanted = is_sealed, .argument = &sealed};
-    if (!turn_one(s, &t))
+    struct flipping t = {
+        .before = {before[0], before[1]}, .wanted = is_sealed, .argument = &sealed};
+    if (!flip_one(s, &t))
         return false;
     out->rotten_bit = sealed.offset * 8 + t.bit;
     return true;
@@ -293,14 +294,14 @@ static bool rot_guess(struct scan *s, const uint32_t before[2], struct wal_scan 
     if (!s->guesses || out->rotten_bit)
         return false;
     uint8_t *next = mem_alloc(s->frame_bytes);
-    struct turning t = {
+    struct flipping t = {
         .before = {before[0], before[1]}, .wanted = is_continued, .argument = &next, .all = all};
     if (bytes_at(s, s->offset, next, s->frame_bytes))
-        turn_one(s, &t);
+        flip_one(s, &t);
     mem_free(next);
     t.wanted = is_any;
     if (all->count == 0)
-        turn_one(s, &t);
+        flip_one(s, &t);
     if (all->count == 0)
         return false;
     s->frame[all->bit / 8] ^= (uint8_t)(1U << (all->bit % 8));
@@ -326,8 +327,8 @@ static bool is_commit(const struct scan *s, const void *)
 /* Whether the frame is a valid commit frame except for one flipped bit. */
 static bool was_commit(struct scan *s, const uint32_t before[2])
 {
-    struct turning t = {.before = {before[0], before[1]}, .wanted = is_commit};
-    if (!turn_one(s, &t))
+    struct flipping t = {.before = {before[0], before[1]}, .wanted = is_commit};
+    if (!flip_one(s, &t))
         return false;
     s->frame[t.bit / 8] ^= (uint8_t)(1U << (t.bit % 8)); /* undo the flip */
     return true;

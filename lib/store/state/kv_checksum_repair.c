@@ -335,7 +335,7 @@ int kv_store_repair_checksums(struct data_dir *dir, uint64_t generation, uint64_
     char *path;
     int code = data_dir_resolve(dir, name, "", &path, err);
     if (code == 0)
-        code = sq_format_probe(path, &kv_format, &empty, err);
+        code = sq_format_check_header(path, &kv_format, &empty, err);
     if (code || empty)
         goto out; /* the code that opens the file reports an empty one */
     code = data_dir_check_link(dir, name, err);

@@ -164,7 +164,7 @@ static int writer_open(struct kv_writer *w, const struct digest *cluster_id, str
 {
     char *path = data_dir_join(w->dir, w->name);
     bool empty;
-    int code = sq_format_probe(path, &kv_format, &empty, err);
+    int code = sq_format_check_header(path, &kv_format, &empty, err);
     if (code == 0 && empty)
         code = err_set(err, ERR_CORRUPT, "%s: missing or empty", path);
     if (code == 0)

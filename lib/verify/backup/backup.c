@@ -22,7 +22,9 @@ enum {
     TRIES = 5,
 };
 
-enum { PROBES = 3 }; /* reads, until the member that has served one also reports its commit index */
+enum {
+    TEST_READS = 3
+}; /* reads, until the member that has served one also reports its commit index */
 
 struct fetch {
     const struct backup_options *options;
@@ -30,7 +32,7 @@ struct fetch {
     struct backup_members members;
     struct backup_file file;
     bool file_failed; /* the error concerns the local file, so trying another member is pointless */
-    struct replica *source;
+    struct queried_node *source;
     uint64_t patience_us, moved_us;
     bool waits; /* the user has been told of a busy member */
     raft_index index;
@@ -42,7 +44,8 @@ struct fetch {
     kv_version acknowledged; /* the version that a leader has confirmed; 0 if none */
     raft_index committed;  /* a commit index from then on, which covers writes without a version */
     struct shard_map *map; /* the cluster's; of zeros unless it is a shard */
-    struct client_scan probe; /* a read that the cluster serves itself; its limit is 0 if none */
+    struct client_scan
+        test_read; /* a read that the cluster serves itself; its limit is 0 if none */
 };
 
 static void progress(const struct fetch *f, const char *what, uint64_t done, uint64_t bytes)
@@ -81,7 +84,7 @@ static void ask_committed(struct fetch *f)
     char server[LIMIT_NAME_BYTES + 1];
     memcpy(server, r->reply.node, sizeof(server));
     f->committed = UINT64_MAX;
-    for (struct replica *x = r->all; x < r->all + r->count; x++)
+    for (struct queried_node *x = r->all; x < r->all + r->count; x++)
         if (strcmp(x->node.name, server) == 0 && replicas_ask(r, x, 0) == 0)
             f->committed = x->node.commit;
 }
@@ -92,8 +95,8 @@ static int ask_acknowledged(struct fetch *f, struct err *err)
 {
     struct replicas *r = &f->members.replicas;
     f->committed = UINT64_MAX;
-    for (int i = 0; i < PROBES && f->committed == UINT64_MAX; i++) {
-        if (client_scan(r->client, &f->probe, &r->reply, nullptr, err) != 0)
+    for (int i = 0; i < TEST_READS && f->committed == UINT64_MAX; i++) {
+        if (client_scan(r->client, &f->test_read, &r->reply, nullptr, err) != 0)
             return err_prefix(err, "no majority confirms which writes were acknowledged (use "
                                    "--without-majority to back up anyway)");
         f->acknowledged = r->reply.index;
@@ -113,7 +116,7 @@ static void try_acknowledged(struct fetch *f)
     struct client_reply *reply = &f->members.replicas.reply;
     struct err ignored;
     if (!f->members.status.leader[0] ||
-        client_scan(f->members.impatient, &f->probe, reply, nullptr, &ignored) != 0)
+        client_scan(f->members.impatient, &f->test_read, reply, nullptr, &ignored) != 0)
         return;
     f->acknowledged = reply->index;
     ask_committed(f);
@@ -173,7 +176,7 @@ static int ask_role(struct fetch *f, enum mirror_role *role, struct err *err)
     *role = mirror->side.role;
     if (code == 0 && f->options->wants_current && !mirror_owns(*role)) {
         f->acknowledged = mirror->side.version;
-        for (struct replica *x = r->all; x < r->all + r->count; x++)
+        for (struct queried_node *x = r->all; x < r->all + r->count; x++)
             if (replicas_ask(r, x, 0) == 0 && r->least < x->node.commit)
                 r->least = x->node.commit;
     }
@@ -189,13 +192,13 @@ static int check_whole(const struct fetch *f, struct err *err)
     return 0;
 }
 
-/* Reads the map of shards, and chooses the range that the probe reads. Another shard would answer a
- * read of its keys with its own version, so the probe needs a range of this shard. */
+/* Reads the map of shards, and chooses the range that the test read reads. Another shard would answer a
+ * read of its keys with its own version, so the test read needs a range of this shard. */
 static int ask_shards(struct fetch *f, struct err *err)
 {
     struct replicas *r = &f->members.replicas;
     struct api_shards report;
-    f->probe = (struct client_scan){.limit = 1, .keys_only = true};
+    f->test_read = (struct client_scan){.limit = 1, .keys_only = true};
     int code = client_read(r->client, "/shards", &r->reply, err);
     if (code == 0)
         code = api_shards_decode(slice_of(r->reply.body.data, r->reply.body.len), &report, f->map,
@@ -204,12 +207,12 @@ static int ask_shards(struct fetch *f, struct err *err)
         f->map->row_count = 0;
         return code;
     }
-    f->probe.limit = 0;
-    for (uint32_t i = 0; f->probe.limit == 0 && i < f->map->row_count; i++) {
+    f->test_read.limit = 0;
+    for (uint32_t i = 0; f->test_read.limit == 0 && i < f->map->row_count; i++) {
         const struct key_range range = shard_row_range(f->map, &f->map->rows[i]);
-        f->probe.limit = shard_owns_row(f->map, &f->map->rows[i]);
-        f->probe.start = range.low.len > 0 ? range.low : slice_of(nullptr, 0);
-        f->probe.end = range.high;
+        f->test_read.limit = shard_owns_row(f->map, &f->map->rows[i]);
+        f->test_read.start = range.low.len > 0 ? range.low : slice_of(nullptr, 0);
+        f->test_read.end = range.high;
     }
     code = check_whole(f, err);
     if (code == 0 && f->options->wants_current && f->map->detached)
@@ -271,7 +274,7 @@ static bool is_agreed(void *fetch)
 {
     struct fetch *f = fetch;
     const struct replicas *r = &f->members.replicas;
-    const struct replica *agreed = replicas_agree(r, &f->same);
+    const struct queried_node *agreed = replicas_agree(r, &f->same);
     f->agreed = agreed->digest;
     for (size_t i = 0; i < r->count; i++)
         if (r->all[i].has_digest && !backup_members_votes(&f->members, &r->all[i]) &&
@@ -429,7 +432,7 @@ static bool is_worth_another(int code)
     return code == ERR_NOT_FOUND || code == ERR_CONFLICT;
 }
 
-static bool has_state(const struct replica *x)
+static bool has_state(const struct queried_node *x)
 {
     return x->node.applied > 0;
 }
@@ -441,7 +444,7 @@ static void put_stateless_last(struct replicas *r)
 {
     for (size_t i = 1; i < r->count; i++) {
         for (size_t k = i; k > 0 && has_state(&r->all[k]) && !has_state(&r->all[k - 1]); k--) {
-            const struct replica x = r->all[k];
+            const struct queried_node x = r->all[k];
             r->all[k] = r->all[k - 1];
             r->all[k - 1] = x;
         }
@@ -520,7 +523,7 @@ static int fetch_from_any(struct fetch *f, struct backup_facts *facts, struct er
     put_stateless_last(&f->members.replicas);
     int code = ask_role(f, &role, err);
     code = code ? code : ask_shards(f, err);
-    const bool owns = mirror_owns(role) && f->probe.limit > 0;
+    const bool owns = mirror_owns(role) && f->test_read.limit > 0;
     if (code == 0 && owns && !f->options->alone)
         code = ask_acknowledged(f, err);
     if (code)

@@ -61,7 +61,7 @@ struct backup_members {
  * answers. Set `m->options` and `m->replicas.options` first, and call backup_members_release
  * afterwards. */
 int backup_members_find(struct backup_members *m, struct err *err);
-bool backup_members_votes(const struct backup_members *m, const struct replica *x);
+bool backup_members_votes(const struct backup_members *m, const struct queried_node *x);
 void backup_members_release(struct backup_members *m);
 
 #endif

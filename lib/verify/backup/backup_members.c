@@ -48,7 +48,7 @@ static bool votes(const struct api_member *member)
     return member && strcmp(member->role, "learner") != 0;
 }
 
-bool backup_members_votes(const struct backup_members *m, const struct replica *x)
+bool backup_members_votes(const struct backup_members *m, const struct queried_node *x)
 {
     return votes(member_of(&m->status, x->node.id));
 }
@@ -117,7 +117,7 @@ static int connect_members(struct backup_members *m, struct err *err)
 
 /* ---- routes ---- */
 
-static struct replica *replica_by_id(struct replicas *r, raft_id id)
+static struct queried_node *replica_by_id(struct replicas *r, raft_id id)
 {
     for (size_t i = 0; i < r->count; i++)
         if (r->all[i].node.id == id)
@@ -135,14 +135,14 @@ static bool is_repeated(const struct backup_members *m, size_t endpoint)
     return false;
 }
 
-static struct replica route_to(const struct backup_members *m, const struct api_member *member,
-                               size_t endpoint, bool relayed)
+static struct queried_node route_to(const struct backup_members *m, const struct api_member *member,
+                                    size_t endpoint, bool relayed)
 {
-    struct replica x = {.endpoint = endpoint,
-                        .url = client_endpoint(m->replicas.client, endpoint),
-                        .relayed = relayed,
-                        .detoured = true,
-                        .node.id = member->id};
+    struct queried_node x = {.endpoint = endpoint,
+                             .url = client_endpoint(m->replicas.client, endpoint),
+                             .relayed = relayed,
+                             .detoured = true,
+                             .node.id = member->id};
     memcpy(x.node.name, member->name, sizeof(x.node.name));
     memcpy(x.sender, member->name, sizeof(x.sender));
     return x;
@@ -150,14 +150,14 @@ static struct replica route_to(const struct backup_members *m, const struct api_
 
 /* Each of the next four fills in `out` and returns whether the member answers on that route. */
 static bool at_own_url(struct backup_members *m, const struct api_member *member,
-                       struct replica *out)
+                       struct queried_node *out)
 {
     *out = route_to(m, member, m->named + (size_t)(member - m->status.members), false);
     return !is_repeated(m, out->endpoint) && replicas_ask(&m->replicas, out, 0) == 0;
 }
 
 static bool at_own_url_soon(struct backup_members *m, const struct api_member *member,
-                            struct replica *out)
+                            struct queried_node *out)
 {
     struct client *patient = m->replicas.client;
     m->replicas.client = m->impatient;
@@ -167,14 +167,15 @@ static bool at_own_url_soon(struct backup_members *m, const struct api_member *m
 }
 
 static bool through(struct backup_members *m, const struct api_member *member, size_t endpoint,
-                    struct replica *out)
+                    struct queried_node *out)
 {
     *out = route_to(m, member, endpoint, true);
     return replicas_ask(&m->replicas, out, 0) == 0;
 }
 
 /* Tries the directly reachable members as relays, until one of them knows the member. */
-static bool by_relay(struct backup_members *m, const struct api_member *member, struct replica *out)
+static bool by_relay(struct backup_members *m, const struct api_member *member,
+                     struct queried_node *out)
 {
     const struct replicas *r = &m->replicas;
     for (size_t i = 0; i < r->count; i++) {
@@ -190,10 +191,10 @@ static bool by_relay(struct backup_members *m, const struct api_member *member, 
 
 /* Looks for a new route after another node has answered at this member's endpoint, which must
  * therefore be a load balancer. */
-static void detour(struct replicas *r, const struct replica *misdirected)
+static void detour(struct replicas *r, const struct queried_node *misdirected)
 {
     struct backup_members *m = r->router;
-    struct replica *x = replica_by_id(r, misdirected->node.id), other;
+    struct queried_node *x = replica_by_id(r, misdirected->node.id), other;
     const struct api_member *member = member_of(&m->status, x->node.id);
     x->detoured = true;
     if (at_own_url_soon(m, member, &other) || through(m, member, x->endpoint, &other)) {
@@ -212,7 +213,7 @@ static int find_at_endpoints(struct backup_members *m, struct err *err)
     struct replicas *r = &m->replicas;
     struct topology found = {.endpoints = r->client};
     for (size_t i = 0; i < m->named; i++) {
-        struct replica x = {.endpoint = i, .url = client_endpoint(r->client, i)};
+        struct queried_node x = {.endpoint = i, .url = client_endpoint(r->client, i)};
         if (is_repeated(m, i))
             continue;
         int code = replicas_ask(r, &x, 0);
@@ -225,11 +226,11 @@ static int find_at_endpoints(struct backup_members *m, struct err *err)
 
 static void find_others(struct backup_members *m,
                         bool (*answers)(struct backup_members *m, const struct api_member *member,
-                                        struct replica *out))
+                                        struct queried_node *out))
 {
     struct replicas *r = &m->replicas;
     for (uint32_t i = 0; i < m->status.member_count; i++) {
-        struct replica x;
+        struct queried_node x;
         if (!replica_by_id(r, m->status.members[i].id) && answers(m, &m->status.members[i], &x))
             r->all[r->count++] = x;
     }

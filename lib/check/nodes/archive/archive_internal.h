@@ -60,7 +60,7 @@ void archive_lines_register(void);
 struct line_model *line_named(const char *name);
 struct line_model *line_numbered(struct digest cluster, uint64_t number); /* or NULL */
 struct line_model *line_of_cluster(const struct cluster *c); /* its last one, or NULL */
-/* Returns whether a command that judges the archive may end with this status: 0, or that for a gap or damage that the run has caused. */
+/* Returns whether a command that judges the archive may end with this status: 0, or that for an archive gap or damage that the run has caused. */
 bool lines_explain(int status);
 /* Waits for a random time while faults strike, and then often until a base is being written or deleted. */
 void archive_await_moment(struct prng *p);
@@ -80,7 +80,7 @@ void archive_damage_entry(struct prng *p,
 
 void archive_promise_register(void);
 void archive_promise_base(const struct cluster *c, const struct object *base); /* it is written */
-/* Lets the promise begin with the next base, after a fork, or if the bucket has no border that could show a loss. */
+/* Lets the promise begin with the next base, after a fork, or if the bucket has no retention border that could show a loss. */
 void archive_promise_anew(const struct cluster *c);
 void archive_require_periods(struct reader *r); /* of the clusters that run */
 void archive_await_scrub(void);                 /* if the run has damaged anything */

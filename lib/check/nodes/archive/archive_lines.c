@@ -16,12 +16,26 @@
 enum { SHORT_HOLD_BYTES = 1000 };
 enum { WRITE_SYNCS = 5 }; /* storing an object takes about so many */
 
-enum situation { GAP, FORK, VERIFIED, FAILED, PARTS, OVERLAP, UNFINISHED, EXPIRED, SITUATIONS };
+enum situation {
+    ARCHIVE_GAP,
+    FORK,
+    VERIFIED,
+    FAILED,
+    PARTS,
+    OVERLAP,
+    UNFINISHED,
+    EXPIRED,
+    SITUATIONS
+};
 static const char *const situations[SITUATIONS] = {
-    [GAP] = "archive: a line begins after a gap",    [FORK] = "archive: a line begins after a fork",
-    [VERIFIED] = "archive: a base verifies the log", [FAILED] = "archive: a verification fails",
-    [PARTS] = "archive: a base has several parts",   [OVERLAP] = "archive: log objects overlap",
-    [UNFINISHED] = "archive: a log object is full",  [EXPIRED] = "archive: a base expires",
+    [ARCHIVE_GAP] = "archive: a line begins after a gap",
+    [FORK] = "archive: a line begins after a fork",
+    [VERIFIED] = "archive: a base verifies the log",
+    [FAILED] = "archive: a verification fails",
+    [PARTS] = "archive: a base has several parts",
+    [OVERLAP] = "archive: log objects overlap",
+    [UNFINISHED] = "archive: a log object is full",
+    [EXPIRED] = "archive: a base expires",
 };
 
 struct line_model *newest_line;
@@ -102,7 +116,7 @@ static void end_line(struct line_model *l)
     ARCHIVE_REQUIRE(l->forked || l->overtaken || l->damaged, "line %s ends without a cause",
                     l->name);
     if (l->forked || l->overtaken)
-        reach(situations[l->forked ? FORK : GAP]);
+        reach(situations[l->forked ? FORK : ARCHIVE_GAP]);
 }
 
 /* An archiver uses a number again if the bucket has lost all later lines. */
@@ -134,7 +148,7 @@ static struct line_model *line_of_object(const struct object *o)
     return newest_line = mem_dup(&line, sizeof(line));
 }
 
-/* ---- gaps ---- */
+/* ---- archive gaps ---- */
 
 WRAP(void, archives_set_space, struct archives *a, uint64_t bytes)
 {

@@ -248,7 +248,7 @@ bool archive_restores(struct reader *copy, const struct commit *x)
     return false;
 }
 
-/* Prefers the borders of the window and the times of its entries, and sometimes asks for a point beyond it. */
+/* Prefers the retention borders of the recovery window and the times of its entries, and sometimes asks for a point beyond it. */
 static void get_from_window(struct reader *r, struct prng *p, const struct line_model *l,
                             const json_t *window)
 {
@@ -334,7 +334,7 @@ int archive_status_of(struct reader *copy, const struct cluster *c)
     return run(copy, text("status --line %s", digest_shown(line_of_cluster(c)->id)));
 }
 
-/* Returns the line's windows. The reader must be new, unless no archiver runs. */
+/* Returns the line's recovery windows. The reader must be new, unless no archiver runs. */
 static const json_t *judge_status(struct reader *r, const struct line_model *l)
 {
     const struct line_model written = *l;

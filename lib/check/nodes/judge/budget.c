@@ -3,9 +3,9 @@
 
 /* A node may do this much in a second by itself, and again this much for each call, command and step of others. */
 enum {
-    IDLE_TURNS = 3000,
-    TURNS_PER_CAUSE = 150,
-    TURNS_PER_CHUNK = 6,
+    IDLE_ITERATIONS = 3000,
+    ITERATIONS_PER_CAUSE = 150,
+    ITERATIONS_PER_CHUNK = 6,
     CHUNKS_MAX = 4000, /* a node that handles more repeats them */
     IDLE_ENTRIES = 60,
     ENTRIES_PER_CALL = 6,
@@ -25,13 +25,14 @@ void budget_allow_chunk(void)
 static void check_node(struct node *n, uint64_t causes)
 {
     const struct os_usage *now = os_usage(n->process);
-    uint64_t turns = now->turns - n->usage.turns, sends = now->sends - n->usage.sends;
-    if (turns + sends >
-        IDLE_TURNS + causes * TURNS_PER_CAUSE + chunks[n - world.nodes] * TURNS_PER_CHUNK)
+    uint64_t iterations = now->iterations - n->usage.iterations,
+             sends = now->sends - n->usage.sends;
+    if (iterations + sends > IDLE_ITERATIONS + causes * ITERATIONS_PER_CAUSE +
+                                 chunks[n - world.nodes] * ITERATIONS_PER_CHUNK)
         violated(PROMISE_BUSY, ALL_KEYS,
                  "%s has made %" PRIu64 " loop iterations and %" PRIu64
                  " writes to sockets in one second",
-                 n->host->name, turns, sends);
+                 n->host->name, iterations, sends);
     if (world.plan.memory_limit > 0 &&
         now->peak_bytes > world.plan.memory_limit / 100 * MEMORY_PERCENT)
         violated(PROMISE_MEMORY, ALL_KEYS,

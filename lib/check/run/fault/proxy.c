@@ -20,7 +20,7 @@ enum {
     PORT_FIRST = 10240, /* stays below the ephemeral ports, which begin at 32768 */
     PORT_COUNT = 9000,
     PORT_TRIES = 200,
-    EVENTS_A_TURN = 64,
+    EVENTS_PER_ITERATION = 64,
     BACKLOG = 128,
 };
 
@@ -114,10 +114,10 @@ static int wait_ms(uint64_t next_us)
 static void *run_proxy(void *argument)
 {
     struct proxy *p = argument;
-    struct epoll_event events[EVENTS_A_TURN];
+    struct epoll_event events[EVENTS_PER_ITERATION];
     uint64_t next = UINT64_MAX;
     for (;;) {
-        int count = epoll_wait(p->epoll, events, EVENTS_A_TURN, wait_ms(next));
+        int count = epoll_wait(p->epoll, events, EVENTS_PER_ITERATION, wait_ms(next));
         pthread_mutex_lock(&p->lock);
         if (p->stop)
             break;

@@ -53,7 +53,7 @@ void sim_check_free(struct sim *s);
 /* health.c */
 void sim_health_start(struct sim_node *n);
 void sim_health_poll(struct sim_node *n);
-void sim_health_turn(struct sim_node *n);
+void sim_health_iterate(struct sim_node *n);
 void sim_health_send(const struct sim_node *n, struct peer_troubles *out); /* `out` must be empty */
 /* the node has received a write */
 void sim_health_asked(struct sim_node *n);

@@ -14,7 +14,7 @@
 enum {
     PATIENCE_TIMEOUTS = 4, /* election timeouts without a confirmation, after which watches end */
     PATIENCE_MIN_US = 3000000,
-    COMMIT_PROBES = 8, /* for the same entries; after that, a heartbeat will tell */
+    COMMIT_REQUESTS = 8, /* for the same entries; after that, a heartbeat will tell */
 };
 
 static uint64_t election_timeout_us(const struct watches *ws)
@@ -32,7 +32,8 @@ bool watches_read_ready(struct watches *ws, const struct replica_request *r)
 {
     if (r != &ws->request)
         return false;
-    ws->probe = PROBE_READY; /* the replica cannot be called from its own callback */
+    ws->read_index_state =
+        WATCH_READ_INDEX_READY; /* the replica cannot be called from its own callback */
     return true;
 }
 
@@ -43,7 +44,7 @@ bool watches_read_refused(struct watches *ws, const struct replica_request *r,
     struct api_error e;
     if (r != &ws->request)
         return false;
-    ws->probe = PROBE_IDLE;
+    ws->read_index_state = WATCH_READ_INDEX_IDLE;
     error_from_answer(&e, a);
     for (struct watcher *w = TAILQ_FIRST(&ws->starting), *next; w; w = next) {
         next = TAILQ_NEXT(w, link);
@@ -63,47 +64,51 @@ static bool awaits_commit(struct watches *ws, const struct replica *replica)
         !(ws->tree || locks_await_commit(ws->server->locks, replica)))
         return false;
     if (stored != ws->stored)
-        ws->commit_probes = 0;
+        ws->commit_requests = 0;
     ws->stored = stored;
-    if (ws->commit_probes == COMMIT_PROBES)
+    if (ws->commit_requests == COMMIT_REQUESTS)
         return false;
-    ws->commit_probes++;
+    ws->commit_requests++;
     return true;
 }
 
-void watch_probe_turn(struct watches *ws, struct replica *replica, uint64_t now_us)
+void watch_read_index_iterate(struct watches *ws, struct replica *replica, uint64_t now_us)
 {
-    if (ws->probe == PROBE_READY) {
-        ws->probe = replica_read_done(replica, &ws->request, now_us) ? PROBE_IDLE : PROBE_ASKED;
-        if (ws->probe == PROBE_IDLE)
+    if (ws->read_index_state == WATCH_READ_INDEX_READY) {
+        ws->read_index_state = replica_read_done(replica, &ws->request, now_us)
+                                   ? WATCH_READ_INDEX_IDLE
+                                   : WATCH_READ_INDEX_ASKED;
+        if (ws->read_index_state == WATCH_READ_INDEX_IDLE)
             ws->indexed = ws->asked;
     }
-    if (ws->probe != PROBE_IDLE || !(ws->probe_wanted || awaits_commit(ws, replica)))
+    if (ws->read_index_state != WATCH_READ_INDEX_IDLE ||
+        !(ws->read_index_wanted || awaits_commit(ws, replica)))
         return;
-    ws->probe = PROBE_ASKED;
-    ws->probe_wanted = false;
+    ws->read_index_state = WATCH_READ_INDEX_ASKED;
+    ws->read_index_wanted = false;
     ws->asked++;
     ws->request = (struct replica_request){.mode = REPLICA_LINEARIZABLE,
                                            .received_us = now_us,
                                            .deadline_us = now_us + patience_us(ws)};
     replica_read_request(replica, &ws->request, now_us);
-    loop_wake_send(ws->wake); /* the replica has had its turn in this iteration */
+    loop_wake_send(ws->wake); /* the replica has already run in this iteration */
 }
 
-bool watch_probe_overdue(const struct watches *ws, uint64_t now_us)
+bool watch_read_index_overdue(const struct watches *ws, uint64_t now_us)
 {
     return ws->doubt_us != 0 && now_us > ws->doubt_us + patience_us(ws);
 }
 
-void watch_probe_tick(struct watches *ws, uint64_t now_us)
+void watch_read_index_tick(struct watches *ws, uint64_t now_us)
 {
     if (ws->doubt_us == 0 && now_us >= ws->served_us + election_timeout_us(ws))
         ws->doubt_us = now_us;
     bool awaited = !TAILQ_EMPTY(&ws->starting) || !TAILQ_EMPTY(&ws->confirming);
-    ws->probe_wanted |= (ws->doubt_us != 0 || awaited) && ws->probe == PROBE_IDLE;
+    ws->read_index_wanted |=
+        (ws->doubt_us != 0 || awaited) && ws->read_index_state == WATCH_READ_INDEX_IDLE;
 }
 
-void watch_probe_forget(struct watcher *w)
+void watch_read_index_forget(struct watcher *w)
 {
     if (w->confirmed)
         TAILQ_REMOVE(&w->watches->confirming, w, confirm_link);
@@ -114,26 +119,26 @@ void server_watch_confirm(struct api_watch *watch, server_watch_confirmed *confi
 {
     struct watcher *w = watch->watcher;
     struct watches *ws = w->watches;
-    watch_probe_forget(w);
+    watch_read_index_forget(w);
     w->confirmed = confirmed;
     w->round = ws->asked + 1;
     TAILQ_INSERT_TAIL(&ws->confirming, w, confirm_link);
-    ws->probe_wanted = true;
+    ws->read_index_wanted = true;
     loop_wake_send(ws->wake);
 }
 
-uint64_t watches_probe(struct watches *ws)
+uint64_t watches_request_read_index(struct watches *ws)
 {
-    ws->probe_wanted |= !ws->stopped;
+    ws->read_index_wanted |= !ws->stopped;
     return ws->asked + 1;
 }
 
-bool watches_probed(const struct watches *ws, uint64_t round)
+bool watches_read_index_applied(const struct watches *ws, uint64_t round)
 {
     return ws->served >= round;
 }
 
-void watch_probe_passed(struct watches *ws, uint64_t now_us)
+void watch_read_index_passed(struct watches *ws, uint64_t now_us)
 {
     if (ws->pass.round > ws->served) {
         ws->served = ws->pass.round;
@@ -144,6 +149,6 @@ void watch_probe_passed(struct watches *ws, uint64_t now_us)
          w = next) {
         next = TAILQ_NEXT(w, confirm_link);
         if (w->confirmed(w->call, ws->version))
-            watch_probe_forget(w);
+            watch_read_index_forget(w);
     }
 }

@@ -1,4 +1,4 @@
-/* Bodies that end together: how many of them the server hands over in one turn of the loop. They are
+/* Bodies that end together: how many of them the server hands over in one iteration of the loop. They are
  * all sent before the loop runs, so it reads them side by side. */
 #include <stdio.h>
 #include <unistd.h>
@@ -17,7 +17,7 @@ struct scene {
     bool member;
     size_t bytes;
     unsigned until; /* so many are handed over, and the server stops */
-    unsigned most;  /* in one turn */
+    unsigned most;  /* in one iteration */
 };
 
 struct stage {
@@ -31,7 +31,7 @@ static void handle(void *self, struct http_request *r)
     struct stage *s = self;
     s->handed += r->body.len == s->scene->bytes;
     s->in_turn++;
-    usleep(DECODE_BUDGET_TURN_US); /* each is as costly as a whole turn may be */
+    usleep(DECODE_BUDGET_ITERATION_US); /* each is as costly as a whole iteration may be */
     http_reply(r, &(struct http_reply){.status = 200});
 }
 
@@ -46,7 +46,7 @@ static size_t body_max(void *, const struct http_request *, struct http_reply *)
     return LARGE;
 }
 
-static void turn_ends(void *self)
+static void iteration_ends(void *self)
 {
     struct stage *s = self;
     s->most = s->in_turn > s->most ? s->in_turn : s->most;
@@ -84,7 +84,7 @@ static void play(const struct scene *scene)
     unsigned served = 0, refused = 0;
     must(loop_new(&s.loop, nullptr) == 0 &&
          http_server_start(s.loop, &options, &server, nullptr) == 0);
-    loop_hook_add(s.loop, LOOP_LAST, turn_ends, &s); /* after the server's */
+    loop_hook_add(s.loop, LOOP_LAST, iteration_ends, &s); /* after the server's */
     for (int i = 0; i < BODIES; i++)
         fds[i] = send_body(http_server_port(server), scene->bytes);
     loop_run(s.loop);
@@ -97,7 +97,7 @@ static void play(const struct scene *scene)
         close(fds[i]);
     }
     /* The turn of clients is limited in time, so a busy machine fits fewer into it. */
-    ok(scene->member ? s.most == scene->most : s.most <= scene->most, "%s: %u in one turn",
+    ok(scene->member ? s.most == scene->most : s.most <= scene->most, "%s: %u in one iteration",
        scene->what, s.most);
     is_u64(served, scene->until, "%s: served", scene->what);
     is_u64(refused, BODIES - scene->until, "%s: told of the stop", scene->what);
@@ -106,7 +106,7 @@ static void play(const struct scene *scene)
 
 int main(void)
 {
-    enum { FIT = LIMIT_HTTP_TURN_BYTES / LARGE + 1 };
+    enum { FIT = LIMIT_HTTP_ITERATION_BYTES / LARGE + 1 };
     static const struct scene scenes[] = {
         {"large ones of members", true, LARGE, BODIES, FIT},
         {"a stop while they wait", true, LARGE, FIT, FIT},

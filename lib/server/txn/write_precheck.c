@@ -9,9 +9,9 @@
 #include "lib/kv/txn/txn.h"
 #include "lib/server/txn/write_queue_internal.h"
 
-enum { PROBE_ROWS = 10000, PROBE_BYTES = 16 << 20 }; /* that are read of each range */
+enum { PRECHECK_ROWS = 10000, PRECHECK_BYTES = 16 << 20 }; /* that are read of each range */
 
-struct probe {
+struct precheck {
     struct inner_call inner; /* must be the first field */
     struct kv_write write;
 };
@@ -59,8 +59,8 @@ static int read_span(struct state *state, struct span span, struct err *err)
     if (span.end.len == 0)
         return state_get(state, span.key, &row, err);
     struct state_scan scan = span_scan(span);
-    scan.limit = PROBE_ROWS;
-    scan.bytes_max = PROBE_BYTES;
+    scan.limit = PRECHECK_ROWS;
+    scan.bytes_max = PRECHECK_BYTES;
     return state_scan(state, &scan, skip_row, nullptr, &more, err);
 }
 
@@ -83,32 +83,32 @@ static void respond(struct kv_read *, struct api_response *)
 {
 }
 
-/* Resumes the write after its probe, unless the probe has met damage, found no leader or timed out.
+/* Resumes the write after its precheck, unless that has met damage, found no leader or timed out.
  * Any other failure says nothing about the write, which has its own checks. */
-static void probed(void *server, struct api_call *inner, struct api_response *read)
+static void prechecked(void *server, struct api_call *inner, struct api_response *read)
 {
     struct server *s = server;
-    struct probe *p = (struct probe *)inner;
+    struct precheck *p = (struct precheck *)inner;
     struct api_error e = read->error ? *read->error : (struct api_error){};
     e.outcome = OUTCOME_NOT_APPLIED;
     if (e.code == ERR_CORRUPT || e.code == ERR_NO_LEADER || e.code == ERR_TIMEOUT)
         kv_write_failed(s, &p->write, &e);
     else
-        kv_write_resume(s, &p->write, WRITE_PROBED);
+        kv_write_resume(s, &p->write, WRITE_PRECHECKED);
     mem_free(p);
 }
 
-bool write_probe_takes(struct server *s, const struct kv_write *w)
+bool write_precheck_takes(struct server *s, const struct kv_write *w)
 {
     static const struct read_kind kind = {evaluate, respond, release, .any_role = true};
     const uint64_t now_us = clock_now_us();
     if (!member_leads_damaged(s->member))
         return false;
     const struct command command = command_of(&w->call->request);
-    struct probe *p = mem_zalloc(sizeof(*p));
+    struct precheck *p = mem_zalloc(sizeof(*p));
     struct api_request *q = &p->inner.call.request;
     p->write = *w;
-    inner_call_init(&p->inner, s, w->call, API_COMMAND, probed);
+    inner_call_init(&p->inner, s, w->call, API_COMMAND, prechecked);
     q->timeout_ms = (w->deadline_us > now_us ? w->deadline_us - now_us : 0) / 1000 + 1;
     q->command.counted_as = API_COMMAND;
     q->read.consistency = API_STALE;

@@ -244,16 +244,16 @@ static void serve_metrics(struct etcd_api *api, struct http_request *r)
 
 /* ---- routes ---- */
 
-const struct probe *probe_at(const struct http_request *r)
+const struct health_probe *health_probe_at(const struct http_request *r)
 {
-    static const struct probe of_node[] = {
+    static const struct health_probe of_node[] = {
         {"/health", API_OPEN_HEALTH, .serve = serve_health},
         {"/livez", API_OPEN_HEALTH, .serve = serve_livez},
         {"/readyz", API_OPEN_HEALTH, .serve = serve_readyz},
         {"/version", API_READS, .serve = serve_version},
         {.path = nullptr},
     };
-    static const struct probe of_etcd[] = {
+    static const struct health_probe of_etcd[] = {
         {"/health", API_OPEN_HEALTH, .serve = serve_health_with_alarms, .also_native = true},
         {"/livez", API_OPEN_HEALTH, .serve = serve_checks, .also_native = true},
         {"/readyz", API_OPEN_HEALTH, .serve = serve_checks, .also_native = true},
@@ -261,8 +261,8 @@ const struct probe *probe_at(const struct http_request *r)
         {"/version", API_READS, .serve = serve_version},
         {.path = nullptr},
     };
-    static const struct probe single = {.access = API_OPEN_HEALTH, .serve = serve_checks};
-    for (const struct probe *p = r->port ? of_etcd : of_node; p->path; p++)
+    static const struct health_probe single = {.access = API_OPEN_HEALTH, .serve = serve_checks};
+    for (const struct health_probe *p = r->port ? of_etcd : of_node; p->path; p++)
         if (slice_compare(r->path, slice_str(p->path)) == 0)
             return p;
     for (size_t i = 0; r->port && i < CHECK_COUNT; i++)

@@ -1,9 +1,9 @@
-/* Chooses the line into which a feed copies the log. */
+/* Chooses the line into which an uploader copies the log. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <sys/param.h>
 
-#include "lib/archive/archiver/feed_internal.h"
+#include "lib/archive/archiver/uploader_internal.h"
 #include "lib/base/check.h"
 #include "lib/base/clock.h"
 #include "lib/base/prng.h"
@@ -14,7 +14,7 @@ enum {
 };
 
 /* How the cluster's log stands to the end of a line, from the worst to the best. */
-enum standing { FOREIGN, UNRELATED_GAP, GAP, CONTINUED };
+enum standing { FOREIGN, UNRELATED_ARCHIVE_GAP, ARCHIVE_GAP, CONTINUED };
 
 struct candidate {
     enum standing standing;
@@ -26,7 +26,7 @@ struct candidate {
 static void enter_line(struct copier *c, const struct inventory *v, uint64_t number,
                        struct log_position end)
 {
-    struct feed *f = c->feed;
+    struct uploader *f = c->uploader;
     archiver_lock(c->archiver);
     const struct line_view view =
         line_view_of(v, (struct branch){f->cluster, number}, &f->view.border, clock_wall_ms());
@@ -75,15 +75,15 @@ static int claim(struct copier *c, struct object *term, const char *folder, stru
 {
     char path[LINE_NAME_BYTES + sizeof("/" TERMS_FOLDER)];
     struct log_page end = {};
-    snprintf(path, sizeof(path), "%s/%" PRIu64 "/%s", c->feed->name, term->line, folder);
+    snprintf(path, sizeof(path), "%s/%" PRIu64 "/%s", c->uploader->name, term->line, folder);
     int code = archive_list(&c->archive, path, inventory_add, v, err);
     inventory_finish(v);
     c->listing_until_us = 0;
-    code = code ? code : feed_request(c, 0, false, &end, err);
+    code = code ? code : uploader_request(c, 0, false, &end, err);
     if (code != 0 || !has_foreign_term(v->objects, &end, !*folder && v->line_count == 0))
         return code;
     if (term->nonce != 0) { /* it is the record that this archiver has just written */
-        ASSERT(term->kind == OBJECT_TERM && digest_equal(term->cluster, c->feed->cluster));
+        ASSERT(term->kind == OBJECT_TERM && digest_equal(term->cluster, c->uploader->cluster));
         archive_delete(&c->archive, term, err);
     }
     return err_set(err, LINE_LOST, "another cluster with the same id writes to line %" PRIu64,
@@ -93,7 +93,7 @@ static int claim(struct copier *c, struct object *term, const char *folder, stru
 static int write_term(struct copier *c, uint64_t line, struct log_position first,
                       struct object *out, struct err *err)
 {
-    *out = (struct object){.cluster = c->feed->cluster,
+    *out = (struct object){.cluster = c->uploader->cluster,
                            .line = line,
                            .kind = OBJECT_TERM,
                            .index = first.index,
@@ -104,7 +104,7 @@ static int write_term(struct copier *c, uint64_t line, struct log_position first
 
 /* A copy of the cluster can take over the line only while that has no new entries, so the records are also listed after each such
  * pause. A failed listing must not stop the uploads, and the next check repeats it. */
-int feed_claim_line(struct copier *c, struct log_position first, struct err *err)
+int uploader_claim_line(struct copier *c, struct log_position first, struct err *err)
 {
     const bool is_new = first.term != c->term.term || first.nonce != c->term.nonce;
     struct inventory v = {};
@@ -148,7 +148,7 @@ static int compare_end(struct copier *c, const struct line *l, struct err *err)
     struct log_position end;
     const int unread = log_read_end(&c->archive, l, &end, err);
     c->listing_until_us = 0;
-    const int code = feed_request(c, end.index, false, &page, err);
+    const int code = uploader_request(c, end.index, false, &page, err);
     if (code == ERR_FUTURE_VERSION ||
         (code == 0 && !unread && log_positions_relate(page.after, end) == LOG_DIFFERS))
         return err_set(err, LINE_LOST,
@@ -158,11 +158,11 @@ static int compare_end(struct copier *c, const struct line *l, struct err *err)
     return c->cluster_failed ? code : 0;
 }
 
-int feed_compare_line(struct copier *c, struct err *err)
+int uploader_compare_line(struct copier *c, struct err *err)
 {
     struct inventory v = {};
-    int code = inventory_read(&v, &c->archive, &c->feed->cluster, err);
-    const struct line *l = code ? nullptr : inventory_line(&v, c->feed->cluster, c->line);
+    int code = inventory_read(&v, &c->archive, &c->uploader->cluster, err);
+    const struct line *l = code ? nullptr : inventory_line(&v, c->uploader->cluster, c->line);
     if (l && l->last > c->archived.index && (code = compare_end(c, l, err)) == LINE_LOST)
         record_late_entries(c, &v, l, &(struct err){}); /* the next resolution tries again */
     inventory_release(&v);
@@ -171,24 +171,24 @@ int feed_compare_line(struct copier *c, struct err *err)
 
 /* A restored cluster has a new term, and much can happen to a line while its archiver is interrupted. A failure must not stop the
  * uploads. The last check of a line compares this archiver's objects with the others. */
-int feed_require_line(struct copier *c, struct log_position end, struct err *err)
+int uploader_require_line(struct copier *c, struct log_position end, struct err *err)
 {
     struct err why;
     const uint64_t pause_us = clock_now_us() - c->copied_us;
     archiver_lock(c->archiver);
-    const bool is_ahead = c->feed->line_end > end.index;
-    c->feed->line_end = 0;
+    const bool is_ahead = c->uploader->line_end > end.index;
+    c->uploader->line_end = 0;
     archiver_unlock(c->archiver);
     const bool may_be_ahead = end.term != c->archived.term ||
                               pause_us > IDLE_INTERVALS * archiver_interval_us(c->archiver);
     if (c->cluster_failed || !(is_ahead || may_be_ahead))
         return 0;
     c->listing_until_us = is_ahead ? 0 : clock_now_us() + CLAIM_US;
-    const int code = feed_compare_line(c, &why);
+    const int code = uploader_compare_line(c, &why);
     c->listing_until_us = 0;
     if (code != LINE_LOST)
         return 0;
-    checker_check(c->feed, &c->archive, true, err);
+    checker_check(c->uploader, &c->archive, true, err);
     return err_copy(err, LINE_LOST, &why);
 }
 
@@ -196,7 +196,7 @@ int feed_require_line(struct copier *c, struct log_position end, struct err *err
 
 /* Returns whether the last base of a line has failed its verification. Only BASE_DISPROVED counts,
  * unless release 0.4.0 wrote the line, because that release stored BASE_FAILED both for damage and
- * for a wrong state. Its lines have neither records of terms nor a border. Both are tested, because
+ * for a wrong state. Its lines have neither records of terms nor a retention border. Both are tested, because
  * a lifecycle rule of the bucket deletes the terms long before the border. */
 static bool has_failed(const struct inventory *v, const struct line *l)
 {
@@ -221,7 +221,7 @@ static int examine(struct copier *c, const struct inventory *v, const struct log
     int code = log_read_end(&c->archive, x->line, &x->end, &x->why);
     if (code != 0)
         return code == ERR_CORRUPT ? 0 : err_copy(err, code, &x->why);
-    code = feed_request(c, x->end.index, false, &page, err);
+    code = uploader_request(c, x->end.index, false, &page, err);
     if (code != 0 && c->cluster_failed)
         return code;
     const enum log_relation relation =
@@ -230,7 +230,7 @@ static int examine(struct copier *c, const struct inventory *v, const struct log
         err_set(&x->why, 0, "the cluster's log differs at entry %" PRIu64, x->end.index);
         return record_late_entries(c, v, x->line, err);
     } else if (code != 0) {
-        x->standing = relation == LOG_PROVED ? GAP : UNRELATED_GAP;
+        x->standing = relation == LOG_PROVED ? ARCHIVE_GAP : UNRELATED_ARCHIVE_GAP;
         err_set(&x->why, 0, "the cluster no longer has entry %" PRIu64 "%s", x->end.index + 1,
                 relation == LOG_PROVED ? "" : ", and cannot show that it had those before");
     } else if (relation == LOG_PROVED) {
@@ -250,7 +250,7 @@ static int find_best(struct copier *c, const struct inventory *v, struct candida
 {
     struct log_page log_end = {};
     struct buf terms;
-    int code = feed_request(c, 0, false, &log_end, err);
+    int code = uploader_request(c, 0, false, &log_end, err);
     buf_init(&terms, log_end.terms.len + 1);
     buf_append(&terms, log_end.terms.data,
                log_end.terms.len); /* the next request overwrites the reply */
@@ -276,7 +276,7 @@ static uint64_t next_branch(uint64_t number)
     return (number / LINES_PER_BRANCH + 1) * LINES_PER_BRANCH + 1;
 }
 
-/* Only a gap that is proved stays in its branch, whose earlier lines expire. A line whose objects are gone keeps its number. */
+/* Only an archive gap that is proved stays in its branch, whose earlier lines expire. A line whose objects are gone keeps its number. */
 static uint64_t next_number(const struct copier *c, const struct inventory *v,
                             const struct candidate *best)
 {
@@ -287,7 +287,7 @@ static uint64_t next_number(const struct copier *c, const struct inventory *v,
         has_fork |= o->kind == OBJECT_FORK && o->line == c->line;
     }
     highest += has_fork ? random_id() % FORK_SPREAD * LINES_PER_BRANCH : 0;
-    if (best->standing == GAP)
+    if (best->standing == ARCHIVE_GAP)
         return best->line->number + 1;
     return best->line ? next_branch(highest) : highest + 1;
 }
@@ -330,7 +330,7 @@ static int begin_line(struct copier *c, const struct inventory *v, const struct 
     struct log_page page = {};
     uint64_t number = next_number(c, v, best);
     int code = best->line && best->standing != FOREIGN ? require_unchanged(c, best->line, err) : 0;
-    code = code ? code : feed_request(c, 0, true, &page, err);
+    code = code ? code : uploader_request(c, 0, true, &page, err);
     if (code != 0)
         return code;
     c->is_first_line = !best->line;
@@ -343,7 +343,7 @@ static int begin_line(struct copier *c, const struct inventory *v, const struct 
     if ((code = claim_number(c, &number, log_page_term(&page, end.index), err)) != 0)
         return code;
     log_write(best->line ? LOG_WARN : LOG_INFO, "line begun",
-              "line=%s/%" PRIu64 " index=%" PRIu64 " why=%s", c->feed->name, number, end.index,
+              "line=%s/%" PRIu64 " index=%" PRIu64 " why=%s", c->uploader->name, number, end.index,
               log_quote(best->why.text, why, sizeof(why)));
     enter_line(c, v, number, end);
     return 0;
@@ -362,15 +362,15 @@ static void note_former_id(struct copier *c, const struct inventory *v)
 }
 
 /* The first request shows that the cluster admits this archiver, before anything is written. */
-int feed_resolve(struct copier *c, struct err *err)
+int uploader_resolve(struct copier *c, struct err *err)
 {
     struct inventory v = {};
     struct candidate best = {};
-    int code = feed_request(c, 0, false, &(struct log_page){}, err);
+    int code = uploader_request(c, 0, false, &(struct log_page){}, err);
     code = code ? code : stored_settings_require(c->archiver, &c->archive, err);
     code = code ? code
-                : faults_read_inventory(&v, &c->archive, &c->feed->cluster, c->archive.options.keys,
-                                        err);
+                : faults_read_inventory(&v, &c->archive, &c->uploader->cluster,
+                                        c->archive.options.keys, err);
     code = code ? code : find_best(c, &v, &best, err);
     note_former_id(c, &v);
     if (code == 0 && best.standing == CONTINUED) {

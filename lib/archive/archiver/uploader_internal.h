@@ -1,14 +1,14 @@
-/* What the thread of a feed keeps to itself. */
-#ifndef RAFTKV_ARCHIVE_ARCHIVER_FEED_INTERNAL_H
-#define RAFTKV_ARCHIVE_ARCHIVER_FEED_INTERNAL_H
+/* What the thread of an uploader keeps to itself. */
+#ifndef RAFTKV_ARCHIVE_ARCHIVER_UPLOADER_INTERNAL_H
+#define RAFTKV_ARCHIVE_ARCHIVER_UPLOADER_INTERNAL_H
 
 #include "lib/archive/archiver/archiver_internal.h"
 #include "lib/archive/log_object.h"
 
-enum { LINE_LOST = 1 }; /* a result that is no error, and stands for FEED_LINE_LOST */
+enum { LINE_LOST = 1 }; /* a result that is no error, and stands for UPLOADER_LINE_LOST */
 
 struct copier {
-    struct feed *feed;
+    struct uploader *uploader;
     struct archiver *archiver;
     struct archive archive;
     struct client *client; /* NULL after a request has failed */
@@ -21,7 +21,7 @@ struct copier {
 
     uint64_t line;
     struct log_position archived;
-    struct object term;     /* as in struct feed */
+    struct object term;     /* as in struct uploader */
     uint64_t idle_until_us; /* no empty object is needed before this time */
     uint64_t copied_us;     /* when the last copy ended, with or without an object */
     bool was_idle;          /* the last copy has found no new entries */
@@ -30,24 +30,24 @@ struct copier {
     bool is_first_line;
 };
 
-/* ---- feed.c ---- */
+/* ---- uploader.c ---- */
 
 /* Reads the entries after an index, or only finds the end of the log if that is 0. Unless the request `holds` the log, the cluster
  * does not learn of the archive. ERR_COMPACTED and ERR_FUTURE_VERSION are answers, and any other error is the cluster's failure. */
-int feed_request(struct copier *c, raft_index after, bool holds, struct log_page *page,
-                 struct err *err);
+int uploader_request(struct copier *c, raft_index after, bool holds, struct log_page *page,
+                     struct err *err);
 /* Reads the page that follows a position. Returns LINE_LOST unless the log is known to continue it. */
-int feed_read_page(struct copier *c, struct log_position after, struct log_page *page,
-                   struct err *err);
+int uploader_read_page(struct copier *c, struct log_position after, struct log_page *page,
+                       struct err *err);
 
-/* ---- feed_line.c ---- */
+/* ---- uploader_line.c ---- */
 
-int feed_resolve(struct copier *c, struct err *err);
+int uploader_resolve(struct copier *c, struct err *err);
 /* Precedes each upload, and records its term if that is new. Returns LINE_LOST if another cluster writes to the line. */
-int feed_claim_line(struct copier *c, struct log_position first, struct err *err);
+int uploader_claim_line(struct copier *c, struct log_position first, struct err *err);
 /* Lists the line, and returns LINE_LOST if another archiver has continued it with entries that the cluster lacks. */
-int feed_compare_line(struct copier *c, struct err *err);
-/* Precedes each upload, which ends at `end`. Calls feed_compare_line if there is a reason, and ignores its failure. */
-int feed_require_line(struct copier *c, struct log_position end, struct err *err);
+int uploader_compare_line(struct copier *c, struct err *err);
+/* Precedes each upload, which ends at `end`. Calls uploader_compare_line if there is a reason, and ignores its failure. */
+int uploader_require_line(struct copier *c, struct log_position end, struct err *err);
 
 #endif

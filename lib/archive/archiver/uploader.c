@@ -1,9 +1,9 @@
-/* The thread that copies the log of one cluster into a line. feed_step.h has its states. */
+/* The thread that copies the log of one cluster into a line. uploader_step.h has its states. */
 #include <inttypes.h>
 #include <string.h>
 #include <sys/param.h>
 
-#include "lib/archive/archiver/feed_internal.h"
+#include "lib/archive/archiver/uploader_internal.h"
 #include "lib/base/clock.h"
 #include "lib/client/log_read.h"
 
@@ -34,10 +34,10 @@ static int send_query(struct copier *c, const struct log_query *query, struct lo
                       struct err *err)
 {
     archiver_lock(c->archiver);
-    const struct client_options how = {.endpoints = c->feed->endpoints,
+    const struct client_options how = {.endpoints = c->uploader->endpoints,
                                        .timeout_ms = c->archiver->options->timeout_ms,
                                        .follows_progress = true,
-                                       .cluster = c->feed->name,
+                                       .cluster = c->uploader->name,
                                        .stop = is_overdue,
                                        .argument = c};
     int code = c->client ? 0 : client_new(&how, &c->client, err);
@@ -53,7 +53,7 @@ static int send_query(struct copier *c, const struct log_query *query, struct lo
 
 static struct log_query report_of(struct copier *c, raft_index after)
 {
-    const struct feed *f = c->feed;
+    const struct uploader *f = c->uploader;
     struct log_query query = {.after = after, .archived = after > 0 ? c->archived.index : 0};
     archiver_lock(c->archiver);
     query.archive = c->archiver->settings.id;
@@ -67,8 +67,8 @@ static struct log_query report_of(struct copier *c, raft_index after)
     return query;
 }
 
-int feed_request(struct copier *c, raft_index after, bool holds, struct log_page *page,
-                 struct err *err)
+int uploader_request(struct copier *c, raft_index after, bool holds, struct log_page *page,
+                     struct err *err)
 {
     const struct log_query query = holds ? report_of(c, after) : (struct log_query){.after = after};
     const int code = send_query(c, &query, page, err);
@@ -76,18 +76,18 @@ int feed_request(struct copier *c, raft_index after, bool holds, struct log_page
     c->archiver->discovery_due |=
         code != 0 || !page->serves || page->shard_revision != c->shard_revision;
     if (code == 0 && page->version > 0) {
-        c->feed->rank = page_rank(page);
-        c->feed->serving_shard = page->serves && page->shard_revision > 0;
+        c->uploader->rank = page_rank(page);
+        c->uploader->serving_shard = page->serves && page->shard_revision > 0;
     }
     archiver_unlock(c->archiver);
     c->shard_revision = code == 0 ? page->shard_revision : c->shard_revision;
     return code;
 }
 
-int feed_read_page(struct copier *c, struct log_position after, struct log_page *page,
-                   struct err *err)
+int uploader_read_page(struct copier *c, struct log_position after, struct log_page *page,
+                       struct err *err)
 {
-    const int code = feed_request(c, after.index, true, page, err);
+    const int code = uploader_request(c, after.index, true, page, err);
     if (code != 0 && c->cluster_failed)
         return code;
     if (code != 0 || log_positions_relate(page->after, after) != LOG_PROVED)
@@ -123,7 +123,7 @@ static void note_stored(struct copier *c, const struct log_writer *w, bool writt
                         uint64_t requested_us)
 {
     struct archiver *a = c->archiver;
-    struct feed *f = c->feed;
+    struct uploader *f = c->uploader;
     c->was_idle = w->end.index == c->archived.index;
     c->archived = w->end;
     c->copied_us = clock_now_us();
@@ -149,9 +149,9 @@ static int store_object(struct copier *c, struct log_writer *w, struct log_posit
                         uint64_t requested_us, struct err *err)
 {
     const bool needed = w->end.index > c->archived.index || requested_us >= c->idle_until_us;
-    int code = feed_require_line(c, w->end, err);
+    int code = uploader_require_line(c, w->end, err);
     if (code == 0 && needed)
-        code = feed_claim_line(c, term, err);
+        code = uploader_claim_line(c, term, err);
     if (code == 0 && needed)
         code = archive_write(&c->archive, &w->object, slice_of(w->contents.data, w->contents.len),
                              err);
@@ -168,10 +168,10 @@ static int copy_object(struct copier *c, bool *complete, struct err *err)
     struct log_position term = {};
     uint64_t requested_us;
     int code;
-    log_writer_init(&w, c->feed->cluster, c->line, c->archived);
+    log_writer_init(&w, c->uploader->cluster, c->line, c->archived);
     do {
         requested_us = clock_now_us();
-        code = feed_read_page(c, w.end, &page, err);
+        code = uploader_read_page(c, w.end, &page, err);
         code = code ? code : log_writer_add(&w, &page, err);
         term = code ? term : log_page_term(&page, w.end.index);
     } while (code == 0 && w.complete_ms == 0 && w.contents.len < log_object_bytes_default);
@@ -186,7 +186,7 @@ static int copy_object(struct copier *c, bool *complete, struct err *err)
 static int copy_log(struct copier *c, struct err *err)
 {
     archiver_lock(c->archiver);
-    const bool is_doubted = c->feed->line_doubted;
+    const bool is_doubted = c->uploader->line_doubted;
     archiver_unlock(c->archiver);
     int code = is_doubted ? err_set(err, LINE_LOST, "its line has ended") : 0;
     for (bool complete = false; code == 0 && !complete;)
@@ -199,20 +199,20 @@ static int copy_log(struct copier *c, struct err *err)
 
 static int check_last_objects(struct copier *c, struct err *err)
 {
-    const struct feed *f = c->feed;
-    if (checker_check(c->feed, &c->archive, true, err) != 0)
+    const struct uploader *f = c->uploader;
+    if (checker_check(c->uploader, &c->archive, true, err) != 0)
         return err_prefix(err, "its objects could not be checked");
     archiver_lock(c->archiver);
     const bool is_ahead = f->line_end > c->archived.index && !f->view.ended;
     archiver_unlock(c->archiver);
-    return is_ahead ? feed_compare_line(c, err) : 0;
+    return is_ahead ? uploader_compare_line(c, err) : 0;
 }
 
 /* A base that is being stored counts. The last request carries the alert, which then outlasts this process. */
 static int confirm(struct copier *c, struct err *err)
 {
     struct archiver *a = c->archiver;
-    struct feed *f = c->feed;
+    struct uploader *f = c->uploader;
     archiver_lock(a);
     while (f->taking_base || f->checking)
         pthread_cond_wait(&a->changed, &a->mutex);
@@ -229,7 +229,7 @@ static int confirm(struct copier *c, struct err *err)
                    "the last writes of cluster %s are archived, but %s", f->name, view.fault.text);
     archiver_unlock(a);
     if (view.fault.code != 0)
-        feed_request(c, c->archived.index, true, &(struct log_page){}, err);
+        uploader_request(c, c->archived.index, true, &(struct log_page){}, err);
     if (view.restorable)
         return 0;
     if (view.has_later_line || (view.ended && view.fault.code == 0))
@@ -243,7 +243,8 @@ static int withdraw(struct copier *c, struct err *err)
 {
     const int code = withdraw_id(c, report_of(c, 0).archive, err);
     archiver_lock(c->archiver);
-    c->archiver->discovery_due |= !c->feed->retired; /* it may have been required again meanwhile */
+    c->archiver->discovery_due |=
+        !c->uploader->retired; /* it may have been required again meanwhile */
     archiver_unlock(c->archiver);
     return code;
 }
@@ -253,37 +254,38 @@ static int withdraw(struct copier *c, struct err *err)
 static const struct {
     int (*work)(struct copier *c, struct err *err);
     const char *failure; /* the event in the log */
-} states[FEED_ENDED] = {
-    [FEED_RESOLVING] = {feed_resolve, "archiving failed"},
-    [FEED_COPYING] = {copy_log, "archiving failed"},
-    [FEED_CONFIRMING] = {confirm, "archiving failed"},
-    [FEED_WITHDRAWING] = {withdraw, "withdrawal failed"},
+} states[UPLOADER_ENDED] = {
+    [UPLOADER_RESOLVING] = {uploader_resolve, "archiving failed"},
+    [UPLOADER_COPYING] = {copy_log, "archiving failed"},
+    [UPLOADER_CONFIRMING] = {confirm, "archiving failed"},
+    [UPLOADER_WITHDRAWING] = {withdraw, "withdrawal failed"},
 };
 
-static enum feed_outcome work(struct copier *c, enum feed_state state, struct err *err)
+static enum uploader_outcome work(struct copier *c, enum uploader_state state, struct err *err)
 {
     const struct archive_options own = {.bucket = {.stop = is_overdue, .self = c}};
     c->cluster_failed = false;
     err->code = archiver_open(c->archiver, own, &c->archive, err);
     err->code = err->code ? err->code : states[state].work(c, err);
     if (err->code >= 0)
-        return err->code == 0 ? FEED_DONE : FEED_LINE_LOST;
-    return c->cluster_failed ? FEED_CLUSTER_FAILED : FEED_BUCKET_FAILED;
+        return err->code == 0 ? UPLOADER_DONE : UPLOADER_LINE_LOST;
+    return c->cluster_failed ? UPLOADER_CLUSTER_FAILED : UPLOADER_BUCKET_FAILED;
 }
 
 /* The following need the mutex. A bucket that has failed may return without its objects, so those are checked then. */
-static void note_outcome(struct copier *c, const struct feed_facts *facts, const struct err *err)
+static void note_outcome(struct copier *c, const struct uploader_facts *facts,
+                         const struct err *err)
 {
-    struct feed *f = c->feed;
+    struct uploader *f = c->uploader;
     f->failing = err->code < 0;
     if (f->failing) {
         archiver_failed(c->archiver, &c->failure, states[facts->state].failure, f->name, err);
-    } else if (c->failure.count > 0 && facts->state == FEED_COPYING &&
-               facts->outcome == FEED_DONE) {
+    } else if (c->failure.count > 0 && facts->state == UPLOADER_COPYING &&
+               facts->outcome == UPLOADER_DONE) {
         log_info("archiving resumed", "cluster=%s", f->name);
         c->failure.count = 0;
     }
-    if (facts->outcome == FEED_BUCKET_FAILED)
+    if (facts->outcome == UPLOADER_BUCKET_FAILED)
         f->check_due_us = MIN(f->check_due_us,
                               clock_now_us() + IDLE_INTERVALS * archiver_interval_us(c->archiver));
 }
@@ -293,20 +295,20 @@ static void note_outcome(struct copier *c, const struct feed_facts *facts, const
 static void look_for_move(struct copier *c)
 {
     archiver_unlock(c->archiver);
-    feed_request(c, 0, false, &(struct log_page){}, &(struct err){});
+    uploader_request(c, 0, false, &(struct log_page){}, &(struct err){});
     archiver_lock(c->archiver);
 }
 
-static void pause_for(struct copier *c, enum feed_pause pause, uint64_t began_us)
+static void pause_for(struct copier *c, enum uploader_pause pause, uint64_t began_us)
 {
     struct archiver *a = c->archiver;
-    const struct feed *f = c->feed;
+    const struct uploader *f = c->uploader;
     uint64_t look_us = clock_now_us() + RETRY_US;
-    const uint64_t due_us = pause == FEED_INTERVAL_PAUSE
+    const uint64_t due_us = pause == UPLOADER_INTERVAL_PAUSE
                                 ? began_us + archiver_interval_us(a)
                                 : clock_now_us() + MIN(archiver_interval_us(a), RETRY_US);
-    while (pause != FEED_NO_PAUSE && clock_now_us() < due_us &&
-           (pause == FEED_RETRY_PAUSE ||
+    while (pause != UPLOADER_NO_PAUSE && clock_now_us() < due_us &&
+           (pause == UPLOADER_RETRY_PAUSE ||
             !(f->object_wanted || f->line_doubted || archiver_stopping(a)))) {
         if (clock_now_us() < look_us) {
             archiver_wait(a, MIN(due_us, look_us));
@@ -320,22 +322,22 @@ static void pause_for(struct copier *c, enum feed_pause pause, uint64_t began_us
 /* Without the record, the line would look like that of a shard whose archiving has stopped. This releases the mutex meanwhile. */
 static void record_end(struct copier *c)
 {
-    struct object end = {.cluster = c->feed->cluster,
+    struct object end = {.cluster = c->uploader->cluster,
                          .line = c->line,
                          .kind = OBJECT_END,
                          .index = c->archived.index,
-                         .latest_ms = c->feed->complete_ms};
+                         .latest_ms = c->uploader->complete_ms};
     struct err err;
     archiver_unlock(c->archiver);
     if (end.index > 0 && archive_write_record(&c->archive, &end, &err) != 0)
-        archiver_log(LOG_WARN, "end not recorded", c->feed, err.text);
+        archiver_log(LOG_WARN, "end not recorded", c->uploader, err.text);
     archiver_lock(c->archiver);
-    c->archiver->discovery_due |= !c->feed->retired;
+    c->archiver->discovery_due |= !c->uploader->retired;
 }
 
 static void report_end(const struct copier *c, const struct err *last_work)
 {
-    const struct feed *f = c->feed;
+    const struct uploader *f = c->uploader;
     if (f->retired || last_work->code == 0)
         log_info("archiving ended", "cluster=%s index=%" PRIu64, f->name, c->archived.index);
     else
@@ -343,20 +345,20 @@ static void report_end(const struct copier *c, const struct err *last_work)
                 "the archive may lack the last writes of cluster %s: %s", f->name, last_work->text);
 }
 
-void *feed_main(void *feed)
+void *uploader_main(void *uploader)
 {
-    struct feed *f = feed;
+    struct uploader *f = uploader;
     struct archiver *a = f->archiver;
-    struct copier c = {.feed = f, .archiver = a};
-    struct feed_facts facts = {};
+    struct copier c = {.uploader = f, .archiver = a};
+    struct uploader_facts facts = {};
     struct err err = {};
     client_reply_init(&c.reply);
     archiver_lock(a);
-    while (f->state != FEED_ENDED) {
+    while (f->state != UPLOADER_ENDED) {
         const uint64_t began_us = clock_now_us();
-        facts =
-            (struct feed_facts){f->state, .stopping = archiver_stopping(a), .retired = f->retired,
-                                .has_copied = facts.has_copied && f->state == FEED_COPYING};
+        facts = (struct uploader_facts){
+            f->state, .stopping = archiver_stopping(a), .retired = f->retired,
+            .has_copied = facts.has_copied && f->state == UPLOADER_COPYING};
         if (f->object_wanted || facts.stopping || facts.retired)
             c.idle_until_us = 0;
         f->object_wanted = false;
@@ -367,10 +369,10 @@ void *feed_main(void *feed)
         facts.retired &= f->retired;
         facts.overdue = is_overdue(&c);
         facts.refused = a->fatal.code != 0;
-        facts.has_copied |= facts.state == FEED_COPYING && facts.outcome == FEED_DONE;
+        facts.has_copied |= facts.state == UPLOADER_COPYING && facts.outcome == UPLOADER_DONE;
         facts.is_first_line = c.is_first_line;
-        const struct feed_step step = feed_step(&facts);
-        if (step.state == FEED_ENDED && f->retired)
+        const struct uploader_step step = uploader_step(&facts);
+        if (step.state == UPLOADER_ENDED && f->retired)
             record_end(&c);
         if (step.state != f->state) /* a base that awaits the log must learn that none follows */
             pthread_cond_broadcast(&a->changed);
