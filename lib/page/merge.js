@@ -139,8 +139,13 @@ const wordyLines = bytes => bytes.split('\n').map(line => line.trim()).filter(li
 /** Returns the words of a text, each after the name of the field that has it.
  * @param {string} name @param {string} bytes */
 const wordsOfField = (name, bytes) => (bytes.match(/[\w\x80-\xff]+/g) || []).map(word => `${name} ${word}`);
-/** @param {string} bytes */
-const lineWords = bytes => bytes.split('\n').flatMap(line => wordsOfField(FIELD_LINE.exec(line)?.[2] ?? '', line));
+/** A line without a name continues the field before it.
+ * @param {string} bytes */
+function lineWords(bytes) {
+    let name = '';
+    return bytes.split('\n').flatMap(line => wordsOfField(name = FIELD_LINE.exec(line)?.[2] ?? name, line));
+}
+
 /** @param {string} bytes */
 const jsonWords = bytes => jsonSettings(bytes).flatMap(({name, value}) => wordsOfField(name, value));
 

@@ -48,6 +48,7 @@ test('changes that overlap, or may overlap, and binary values are not merged', (
     ['port=10', 'port=20', 'port=11'],
     ['admins: [ann, bob, cy, dee]', 'admins: [bob, cy, dee, ann]', 'admins: [bob, cy, dee]'],
     ['hosts=a b c d\nx=1\nfirst=a', 'hosts=b c d a\nx=1\nfirst=z', 'hosts=b c d\nx=1\nfirst=a'],
+    ['admins: [ann, bob,\n  cy, dee]\n', 'admins: [bob,\n  cy, dee, ann]\n', 'admins: [bob,\n  cy, dee]\n'],
     ['{"admins": "ann,bob,cy,dee"}', '{"admins": "bob,cy,dee,ann"}', '{"admins": "bob,cy,dee"}'],
     ['\xff a b c', '\xff x b c', '\xff a b y'],
 ]));
