@@ -132,7 +132,9 @@ bool moment_parse(const char *text, uint64_t now_ms, uint64_t *past)
     char own[TEXT_BYTES], again[HISTORY_POINT_TEXT_BYTES];
     size_t len = 0;
     for (text += strspn(text, " \t"); text[len]; len++) {
-        if (len + 1 == sizeof(own))
+        const bool may_be_months = text[len] == 'M' && !isalpha((unsigned char)text[len + 1]) &&
+                                   len > 0 && !isalpha((unsigned char)text[len - 1]);
+        if (len + 1 == sizeof(own) || may_be_months)
             return false;
         own[len] = (char)tolower((unsigned char)text[len]);
     }

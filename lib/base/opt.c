@@ -225,7 +225,10 @@ static int bad_value(const struct opt *o, const char *where, const char *text, s
         buf_append_str(&allowed, "not a size (such as 64, 10KiB, 1MiB, 2GiB)");
         put_range(&allowed, o);
         break;
-    case OPT_HISTORY_POINT: buf_append_str(&allowed, "not " MOMENT_FORMS); break;
+    case OPT_HISTORY_POINT:
+        buf_append_str(&allowed,
+                       "not " MOMENT_FORMS "; a time at a change of summer time needs a zone");
+        break;
     case OPT_WORD:
         buf_append_str(&allowed, "not one of ");
         for (size_t i = 0; o->words[i]; i++)

@@ -43,6 +43,15 @@ function civilTime([year, month, day, hour, minute, second, ms], offsetMs) {
 /** @param {number} ms since 1970 */
 const localOffsetMs = ms => -60000 * new Date(ms).getTimezoneOffset();
 
+/** Returns a time of the browser's zone, or NaN if a change of the zone's offset repeats or skips what the clock was to show.
+ * @param {number} ms since 1970 @param {number[]} clock the hour, minute, second and millisecond that were typed */
+function ifUnique(ms, [hour, minute, second]) {
+    const shown = ms + localOffsetMs(ms);
+    const twins = [-DAY_MS, DAY_MS].map(step => shown - localOffsetMs(ms + step)).filter(at => at !== ms && at + localOffsetMs(at) === shown);
+    const date = new Date(shown - 1000 * second);
+    return twins.length === 0 && date.getUTCHours() === hour && date.getUTCMinutes() === minute ? ms : NaN;
+}
+
 /** Returns the abbreviations that the browser's zone has at a time, in lower case. A browser knows each only for the countries that
  * use it, and for other zones the initials of the full name serve.
  * @param {number} ms since 1970 */
@@ -103,12 +112,14 @@ function timeOf(text, now) {
         return [-DAY_MS, DAY_MS].map(step => on(date, localOffsetMs(on(date) + step)))
             .find(ms => ms >= 0 && localZoneNames(ms).includes(zoneName)) || NaN;
     }
+    /** @param {number} ms */
+    const checked = ms => offsetMs === undefined ? ifUnique(ms, clock) : ms;
     if (date.length === 3)
-        return on(date);
+        return checked(on(date));
     if (word)
-        return on(dayNear(now, word === 'today' ? 0 : -1, offsetMs));
-    return [1, 0, -1, -2].map(step => on(date.length > 0 ? [new Date(now).getFullYear() + step, ...date] : dayNear(now, step, offsetMs)))
-        .find(ms => ms <= now + CLOCK_SLACK_MS) || NaN;
+        return checked(on(dayNear(now, word === 'today' ? 0 : -1, offsetMs)));
+    return checked([1, 0, -1, -2].map(step => on(date.length > 0 ? [new Date(now).getFullYear() + step, ...date] : dayNear(now, step, offsetMs)))
+        .find(ms => ms <= now + CLOCK_SLACK_MS) || NaN);
 }
 
 /** Returns a moment as a node's parameter `at`, and its time by the browser's clock unless it is a version.
@@ -117,11 +128,12 @@ function parseMoment(typed, now) {
     const text = typed.trim(), ago = /^now$/i.test(text) ? 0 : durationOf(text.toLowerCase().replace(/^-| ago$/g, '')), ms = timeOf(text, now);
     if (/^\d+$/.test(text))
         return {at: text};
-    if (Number.isSafeInteger(ago))
+    if (Number.isSafeInteger(ago) && !/[^a-zA-Z]M(?![a-zA-Z])/.test(text)) // M could mean months.
         return {at: `${ago}ms`, ms: now - ago};
     if (ms >= 0 && ms <= LAST_MS)
         return {at: new Date(ms).toISOString(), ms};
-    throw new Error(`"${escaped(text, 60)}" is not a moment. Give a version, a time ago such as 1h30m, or a time such as 15:00.`);
+    throw new Error(`"${escaped(text, 60)}" is not a moment. Give a version, a time ago such as 1h30m, or a time such as 15:00. ` +
+        'A time at a change of summer time needs a zone.');
 }
 
 /** Shows a time exactly, in the browser's zone.
