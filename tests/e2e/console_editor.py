@@ -306,7 +306,8 @@ def moments():
     durations = {typed: meant.split()[1] for meant, typed in examples if meant.startswith("duration")}
     got = js("arguments[0].map(text => String(durationOf(text)).replace('NaN', 'refused'))", list(durations))
     assert dict(zip(durations, got)) == durations, got
-    assert_moments({typed: meant for meant, typed in examples if not meant.startswith("duration")}, "2024-03-01T12:00:00Z")
+    moments = {typed: meant for meant, typed in examples if not meant.startswith("duration")}
+    assert_moments(moments, "2024-03-01T12:00:00Z")
 
     devtools("Emulation.setTimezoneOverride", timezoneId="Asia/Kolkata")
     forms = {"56": "56", "now": "0ms", "1h30m": "5400000ms", "1d": "86400000ms", "10min": "600000ms",

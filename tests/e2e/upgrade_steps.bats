@@ -59,7 +59,7 @@ add_users() {
 }
 
 start_old_archiver() {
-    { cat /opt/client.env && echo RAFTKV_ARCHIVE=/var/lib/raftkv-archive/prod; } >machines/10.0.0.9/etc/raftkv/archive.env
+    cat /opt/client.env - <<<RAFTKV_ARCHIVE=/var/lib/raftkv-archive/prod >machines/10.0.0.9/etc/raftkv/archive.env
     on 10.0.0.9 'systemctl start raftkv-archive'
     await archive status
 }
@@ -94,7 +94,7 @@ write() { # FOLDER_OF_PROGRAMS
 
 has_lines() { [ "$(wc -l <"$1")" -ge "$2" ]; }
 await_writes() { await has_lines acknowledged $(($(wc -l <acknowledged) + 20)); }
-data_format() { raftkv-ctl -o json status | jq .format; }
+data_format() { raftkv-ctl -o json status | field .format; }
 
 follow_steps() { # open|secured
     local first host programs backup writers=()

@@ -3,7 +3,7 @@ const js = require('@eslint/js');
 const globals = require('globals');
 
 module.exports = [js.configs.recommended, {
-    languageOptions: {ecmaVersion: 2019, sourceType: 'script', globals: globals.browser},
+    languageOptions: {ecmaVersion: 2020, sourceType: 'script', globals: globals.browser},
     linterOptions: {reportUnusedDisableDirectives: 'off'},
     rules: {
         'eqeqeq': 'error',

@@ -8,7 +8,7 @@ room=$1
 shift
 declare -A allowed=(
     [raft]='mark_reach|memcpy|memset|memmove|memcmp|check_failed|prng_[a-z]+'
-    [replica]='mark_reach|tuning_default|memcpy|memset|memmove|strcmp|snprintf|check_failed|state_trim_due_ms|state_journal_needless|state_feeds|state_is_dense|shard_step_decode|zone_preferred|growth_of_command|auth_(check|check_command|change_of|any_user_may)|txn_(step_next|walk_next|pack|renews_several|is_long)|(buf|mem|slice|err|digest)_[a-z]+|(entry|command|membership|raft)_[a-z_]+'
+    [replica]='mark_reach|tuning_default|memcpy|memset|memmove|strcmp|snprintf|check_failed|state_trim_due_ms|state_journal_needless|state_feeds|state_is_dense|shard_step_decode|zone_preferred|growth_of_command|auth_(check|check_command|change_of|command_changes_rights|any_user_may)|txn_(step_next|walk_next|pack|renews_several|is_long)|(buf|mem|slice|err|digest)_[a-z]+|(entry|command|membership|raft)_[a-z_]+'
     [policy]='mark_reach|memcpy|memset|memmove|memcmp|strcmp|strncmp|strncasecmp|strstr|strlen|(__)?snprintf(_chk)?|check_failed|hash64|hex64(_parse)?|strr?chr|strspn|peer_trouble_of|(buf|mem|slice|err)_[a-z]+|(entry|command|membership|raft|replica|timing)_[a-z_]+'
 )
 # What a compiler adds by itself.

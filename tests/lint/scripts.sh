@@ -21,7 +21,7 @@ new_rules='no-constant-binary-expression, no-dupe-else-if, no-loss-of-precision,
 is_new() { git cat-file -e "$baseline^{commit}" && ! git cat-file -e "$baseline:$1"; } 2>/dev/null
 
 for directory in "${@%/}"; do
-    tsc --allowJs --checkJs --noEmit --strict --target es2019 --skipLibCheck "$directory"/*.js
+    tsc --allowJs --checkJs --noEmit --strict --target es2020 --skipLibCheck "$directory"/*.js
     for file in "$directory"/*.js; do
         if is_new "$file"; then switch=enable; else switch=disable; fi
         printf '/* eslint-%s %s */' "$switch" "${new_rules//$'\n'/}"
