@@ -113,7 +113,7 @@ start_fails() { # WORD… -- FLAG…
     for value in '' 'a b' a/b 'ä' "$(printf 'n%.0s' {1..65})" $'a\nb'; do
         usage_error --node-id -- --node-id "$value" --data-dir "$dir"
     done
-    for value in 49ms 61s x -1ms 0 500 '' 1h 0.5s; do
+    for value in 49ms 61s x -1ms 0 500 '' 1h 0.04s 0,5s 1m1s; do
         usage_error --election-timeout -- --election-timeout "$value" --data-dir "$dir"
     done
     for value in 0 4999ms 61m 10; do
