@@ -139,11 +139,16 @@ const wordyLines = bytes => bytes.split('\n').map(line => line.trim()).filter(li
 /** Returns the words of a text, each after the name of the field that has it.
  * @param {string} name @param {string} bytes */
 const wordsOfField = (name, bytes) => (bytes.match(/[\w\x80-\xff]+/g) || []).map(word => `${name} ${word}`);
-/** A line without a name continues the field before it.
+/** Returns the words of all fields. A line continues the field before it if it has no name, or begins like host:port or a URL.
  * @param {string} bytes */
 function lineWords(bytes) {
     let name = '';
-    return bytes.split('\n').flatMap(line => wordsOfField(name = FIELD_LINE.exec(line)?.[2] ?? name, line));
+    return bytes.split('\n').flatMap(line => {
+        const field = FIELD_LINE.exec(line);
+        if (field && !/^:\S/.test(line.slice(field[0].length - 1)))
+            name = field[2];
+        return wordsOfField(name, line);
+    });
 }
 
 /** @param {string} bytes */

@@ -49,6 +49,8 @@ test('changes that overlap, or may overlap, and binary values are not merged', (
     ['admins: [ann, bob, cy, dee]', 'admins: [bob, cy, dee, ann]', 'admins: [bob, cy, dee]'],
     ['hosts=a b c d\nx=1\nfirst=a', 'hosts=b c d a\nx=1\nfirst=z', 'hosts=b c d\nx=1\nfirst=a'],
     ['admins: [ann, bob,\n  cy, dee]\n', 'admins: [bob,\n  cy, dee, ann]\n', 'admins: [bob,\n  cy, dee]\n'],
+    ['h: [a:80, b:80,\n  c:80, d:80]\n', 'h: [b:80,\n  c:80, d:80, a:80]\n', 'h: [b:80,\n  c:80, d:80]\n'],
+    ['h: [s://a, s://b,\n  s://c, s://d]\n', 'h: [s://b,\n  s://c, s://d, s://a]\n', 'h: [s://b,\n  s://c, s://d]\n'],
     ['{"admins": "ann,bob,cy,dee"}', '{"admins": "bob,cy,dee,ann"}', '{"admins": "bob,cy,dee"}'],
     ['\xff a b c', '\xff x b c', '\xff a b y'],
 ]));
