@@ -227,7 +227,8 @@ static int bad_value(const struct opt *o, const char *where, const char *text, s
         break;
     case OPT_HISTORY_POINT:
         buf_append_str(&allowed,
-                       "not " MOMENT_FORMS "; a time at a change of summer time needs a zone");
+                       "not " MOMENT_FORMS
+                       "; a time at a change of summer time needs an offset, such as +02:00");
         break;
     case OPT_WORD:
         buf_append_str(&allowed, "not one of ");

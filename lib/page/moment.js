@@ -133,7 +133,7 @@ function parseMoment(typed, now) {
     if (ms >= 0 && ms <= LAST_MS)
         return {at: new Date(ms).toISOString(), ms};
     throw new Error(`"${escaped(text, 60)}" is not a moment. Give a version, a time ago such as 1h30m, or a time such as 15:00. ` +
-        'A time at a change of summer time needs a zone.');
+        'A time at a change of summer time needs an offset, such as +02:00.');
 }
 
 /** Shows a time exactly, in the browser's zone.
