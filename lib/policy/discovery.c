@@ -590,12 +590,28 @@ static bool is_unseen(const struct discovery *d, const struct whereabouts *w, ui
             raft_commit_index(replica_raft(d->replica)) > w->seen_commit);
 }
 
+/* A member may have the entry that removes it, and miss its commit. With TLS the others then refuse
+ * its certificate, and only the refusal of a hello names their configuration. */
+static void ask_about_removal(struct discovery *d)
+{
+    const struct raft *raft = replica_raft(d->replica);
+    if (!is_tls(d->options.advertise) || raft_leader(raft) != 0 ||
+        !raft_configuration_find(raft_configuration_committed(raft), d->options.id))
+        return;
+    for (uint32_t i = 0; i < latest(d)->count; i++)
+        ask_member(d, latest(d)->members[i].id);
+}
+
 void discovery_poll(struct discovery *d, uint64_t now_us)
 {
     const struct member_address *self =
         membership_by_id(replica_membership(d->replica), d->options.id);
-    if (!self || replica_removed(d->replica) || replica_installing(d->replica))
+    if (replica_removed(d->replica) || replica_installing(d->replica))
         return;
+    if (!self) {
+        ask_about_removal(d);
+        return;
+    }
     raft_id leader = raft_leader(replica_raft(d->replica));
     bool leads = raft_state(replica_raft(d->replica)) == RAFT_LEADER;
     bool has_moved = strcmp(self->url, d->options.advertise) != 0, misses = leader == 0;

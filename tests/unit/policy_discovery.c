@@ -38,6 +38,34 @@ static void outdated_list_costs_one_hello(void)
     rig_free(r);
 }
 
+static void uncommitted_removal_is_asked_about(void)
+{
+    struct rig *r = rig_new((struct rig_plan){});
+    struct raft_change removal = {.kind = RAFT_REMOVE, .id = 3};
+    const struct discovery_options options = {
+        .id = 3, .copies = &(struct copy_table){}, .advertise = "https://n3"};
+    struct hellos hellos = {};
+    struct discovery d;
+    rig_elect(r, 1);
+    r->held[1][2] = true;
+    REQUIRE(replica_change(rig_replica(r, 1), &removal, nullptr, r->now_us, nullptr) == 0);
+    rig_settle(r);
+    rig_deliver(r, rig_find(r, RAFT_APPEND, 1, 2)); /* only the joint configuration is committed */
+    rig_settle(r);
+    REQUIRE(!raft_configuration_find(raft_configuration_latest(rig_core(r, 3)), 3));
+    discovery_init(&d, &options, &(struct discovery_io){.self = &hellos, .ask = note_hello},
+                   rig_replica(r, 3));
+    discovery_poll(&d, r->now_us);
+    CHECK(hellos.count == 0);
+    rig_cut(r, 3, true);
+    r->held[1][2] = false;
+    rig_run(r, 3 * RIG_ELECTION);
+    REQUIRE(!replica_removed(rig_replica(r, 3)));
+    discovery_poll(&d, r->now_us);
+    CHECK(hellos.count == 2);
+    rig_free(r);
+}
+
 static void note_event(void *hellos, enum discovery_event event, const struct member_address *,
                        const char *)
 {
@@ -228,6 +256,8 @@ static const struct test_case cases[] = {
      table_outlasts_a_restart},
     {"a member that lists its own former id gets one more hello, not an endless series",
      outdated_list_costs_one_hello},
+    {"a member that misses the commit of its removal asks the others",
+     uncommitted_removal_is_asked_about},
     {"a leader is not taken for unreachable while its own appends fill the links",
      full_link_causes_no_complaint},
 };
