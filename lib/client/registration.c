@@ -35,23 +35,42 @@ static int extend_lease(struct lock_holder *h, struct client *c, struct client_r
     return code;
 }
 
-/* Reads the key's version and lease. Sets `lease` to 0 if the key has none, and `version` too if
- * the key is absent. */
-static int read_key(struct client *c, struct slice key, struct client_reply *reply,
-                    uint64_t *version, uint64_t *lease, struct err *err)
+/* What a key is at present. `lease` is 0 if it has none, and `version` too if the key is absent. */
+struct present_key {
+    uint64_t version, lease;
+    bool has_our_value;
+};
+
+static int read_key(const struct registration *r, struct client *c, struct client_reply *reply,
+                    struct present_key *key, struct err *err)
 {
     struct reply_item item;
-    *version = *lease = 0;
-    int code = client_get(c, key, false, reply, err);
+    *key = (struct present_key){};
+    int code = client_get(c, r->hold.key, false, reply, err);
     if (code != 0)
         return code == ERR_NOT_FOUND ? 0 : code;
     if (reply_item_decode(reply_body(reply), &item, err) != 0)
         return err_reword(err, ERR_INTERNAL, err, "invalid reply from %s: %s", reply->endpoint,
                           err->text);
-    *version = item.version;
-    *lease = item.lease;
+    key->version = item.version;
+    key->lease = item.lease;
+    key->has_our_value = slice_compare(slice_of(item.value.data, item.value.len), r->value) == 0;
     reply_item_release(&item);
     return 0;
+}
+
+/* Returns why an existing key of another writer must be left alone, or NULL. */
+static const char *obstacle(const struct registration *r, const struct present_key *key)
+{
+    if (r->written)
+        return "another writer has replaced the key";
+    if (key->lease == 0)
+        return "the key exists and is permanent, and a registration would destroy it; choose "
+               "another key, or delete this one first";
+    if (!key->has_our_value)
+        return "the key exists with another value and a lease, and may be a lock or another "
+               "registration; choose another key, wait until this one expires, or delete it";
+    return nullptr;
 }
 
 /* Makes the key ours, if it may be replaced. The write requires the version that was read, because a key gains or loses a lease
@@ -61,19 +80,16 @@ static int claim_key(struct registration *r, struct client *c, struct client_rep
 {
     const struct lock_holder *h = &r->hold;
     for (unsigned i = 0; i < CLAIMS_MAX; i++) {
-        uint64_t version, lease;
-        int code = read_key(c, h->key, reply, &version, &lease, err);
-        if (code != 0 || lease == h->lease)
+        struct present_key key;
+        int code = read_key(r, c, reply, &key, err);
+        if (code != 0 || key.lease == h->lease)
             return code;
-        if (version > 0 && r->written)
-            return err_set(err, ERR_PRECONDITION_FAILED, "another writer has replaced the key");
-        if (version > 0 && lease == 0)
-            return err_set(err, ERR_PRECONDITION_FAILED,
-                           "the key exists and is permanent, and a registration would destroy it; "
-                           "choose another key, or delete this one first");
+        const char *why = key.version > 0 ? obstacle(r, &key) : nullptr;
+        if (why)
+            return err_set(err, ERR_PRECONDITION_FAILED, "%s", why);
         code = client_put_leased(c, h->key, r->value, (struct client_life){.lease = h->lease},
-                                 version > 0 ? CONDITION_VERSION : CONDITION_ABSENT, version, reply,
-                                 err);
+                                 key.version > 0 ? CONDITION_VERSION : CONDITION_ABSENT,
+                                 key.version, reply, err);
         r->restored = code == 0;
         if (code != ERR_PRECONDITION_FAILED || reply_fence_failed(reply_body(reply)))
             return code;

@@ -4,8 +4,9 @@
  *
  * The key is ours while it has our lease. The lease is granted before the key is written, so that this can be
  * told even after a write with an unknown outcome, and so that revoking it cannot delete the key of another
- * writer. Only the first write replaces such a key, so two registrations of one key do not alternate. No write
- * replaces a permanent key, which is one without a lease, because its value would be lost when the registration ends.
+ * writer. Such a key is replaced only if it has a lease and our value, as that of the program's previous run has, because
+ * any other value would be lost when the registration ends. Only the first write does that, so that two registrations
+ * of one key do not alternate.
  */
 #ifndef RAFTKV_CLIENT_REGISTRATION_H
 #define RAFTKV_CLIENT_REGISTRATION_H
@@ -25,7 +26,7 @@ struct registration {
 void registration_init(struct registration *r, struct slice key, struct slice value,
                        uint64_t ttl_ms, void (*changed)(void *argument), void *argument);
 /* One round: renews or grants the lease, reads the key, and writes it if necessary. Fails with
- * ERR_PRECONDITION_FAILED if the key is permanent or another writer has taken it, or if a fence of the client does
+ * ERR_PRECONDITION_FAILED if another writer has the key, or if a fence of the client does
  * not hold. The client's reads become linearizable. */
 [[nodiscard]] int registration_refresh(struct registration *r, struct client *c,
                                        struct client_reply *reply, struct err *err);

@@ -157,7 +157,7 @@ serve() { # VALUE [OPTION…]
     value_is svc/a theirs
 }
 
-spares_permanent_keys() { # DATA_FORMAT
+spares_other_keys() { # DATA_FORMAT
     local port change
     one_node --data-format "$1"
     ctl put k precious
@@ -165,7 +165,13 @@ spares_permanent_keys() { # DATA_FORMAT
     assert_output --partial 'the key exists and is permanent'
     assert_equal "$(ctl lease list -o json | grep -c ttl)" 0
     value_is k precious
-    ctl put --ttl 1h k earlier
+    ctl put --ttl 1h k theirs
+    run -3 ctl put --ttl 1h k v -- touch ran
+    assert_output --partial 'the key exists with another value'
+    value_is k theirs
+    run -3 ctl lock held -- raftkv-ctl put --ttl 1h held v -- touch ran
+    assert_output --partial 'may be a lock'
+    ctl put --ttl 1h k v
     run -0 ctl put --ttl 1h k v -- raftkv-ctl get k
     assert_output v
     run -1 ctl get k
@@ -186,27 +192,30 @@ spares_permanent_keys() { # DATA_FORMAT
         touch go
         ends_with "$1"
     }
-    for change in 'delete k' 'put --ttl 1h k earlier'; do
+    for change in 'delete k' 'put --ttl 1h k v'; do
         # shellcheck disable=SC2086 # it has several words
         ctl $change
         overtaken 3 put k precious
         grep -q 'is permanent' out
         value_is k precious
     done
+    ctl delete k
+    overtaken 3 put --ttl 1h k rival
+    value_is k rival
     [ ! -e ran ]
-    ctl put --ttl 1h k earlier
+    ctl put --ttl 1h k v
     overtaken 0 delete k
-    overtaken 0 put --ttl 1h k rival
+    overtaken 0 put --ttl 1h k v
     run -1 ctl get k
 }
 
-@test "put with CMD: it replaces a key with a lease, but never a permanent one" {
-    spares_permanent_keys 7
+@test "put with CMD: it takes over a key with its value and a lease, and no other" {
+    spares_other_keys 7
 }
 
 # bats test_tags=full
 @test "put with CMD: so it does in data format 6" {
-    spares_permanent_keys 6
+    spares_other_keys 6
 }
 
 # bats test_tags=full
