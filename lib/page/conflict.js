@@ -27,7 +27,7 @@ function conflict({key, value, base, edit}, now) {
     /** @param {string} title @param {string} before @param {string | undefined} after */
     const change = (title, before, after) => el('div', {}, el('h3', {}, title), (textOf(before) === undefined ? previewDiff : drawDiff)(before, after));
     return [refusal,
-        base.item && puts && (both !== undefined ? 'The changes do not overlap.'
+        base.item && puts && (both !== undefined ? 'The changes concern different fields.'
             : el('span', {}, 'The changes cannot be merged', field && [', because both concern the field ', literal(field)], '.')),
         el('div', {class: 'row'}, both !== undefined && button('Merge', 'merge', '', 'primary'), force,
             button('Download their value', 'downloadTheirs', ''),

@@ -22,173 +22,111 @@ function editsOf(before, after) {
     });
 }
 
-/** Returns the stretch of `base` in which an edit may have been made. A deletion or insertion beside equal text, such as
- * one of several similar records, has the same result at several places.
- * @param {string} base @param {Edit} edit */
-function reachOf(base, {from, to, bytes}) {
-    const old = base.slice(from, to), moved = old && bytes ? '' : old || bytes, size = moved.length;
-    let left = 0, right = 0;
-    while (size > 0 && base[from - 1 - left] === moved[size - 1 - left % size])
-        left++;
-    while (size > 0 && base[to + right] === moved[right % size])
-        right++;
-    return {from: from - left, to: to + right};
-}
-
-/** Returns whether another author's edit lies within the reach of edit `i`.
- * @param {string} base @param {(Edit & {author: number})[]} edits in the order of their places @param {number} i */
-function meetsOther(base, edits, i) {
-    const own = edits[i], {from, to} = reachOf(base, own);
-    let first = i, last = i;
-    while (first > 0 && edits[first - 1].to > from)
-        first--;
-    while (last + 1 < edits.length && edits[last + 1].from < to)
-        last++;
-    return edits.slice(first, last + 1).some(edit =>
-        edit.author !== own.author && (edit.from !== own.from || edit.to !== own.to || edit.bytes !== own.bytes));
-}
-
-/** Returns whether the text between two edits shows that they concern different fields.
- * @param {string} text */
-const separates = text => /[\w\x80-\xff\n]/.test(text) && /[\s,]/.test(text);
-
-/** Returns a text with the edits of both, or nothing if they overlap.
- * @param {string} base @param {string} mine @param {string} theirs */
-function combined(base, mine, theirs) {
-    const edits = [mine, theirs].flatMap((text, author) => editsOf(base, text).map(edit => ({...edit, author})))
-        .sort((a, b) => a.from - b.from || a.to - b.to);
-    let result = '';
-    for (const [i, {from, to, bytes, author}] of edits.entries()) {
-        const last = edits[i - 1], between = base.slice(last ? last.to : 0, from);
-        if (last && last.from === from && last.to === to && last.bytes === bytes)
-            continue;
-        if ((last && (from < last.to || (last.author !== author && !separates(between)))) || meetsOther(base, edits, i))
-            return undefined;
-        result += between + bytes;
-    }
-    return result + base.slice(edits.length > 0 ? lastOf(edits).to : 0);
+/** Returns whether a text has every edit that another has made to their base.
+ * @param {string} base @param {string} text @param {string} other */
+function includesEdits(base, text, other) {
+    const own = new Set(editsOf(base, text).map(edit => JSON.stringify(edit)));
+    return editsOf(base, other).every(edit => own.has(JSON.stringify(edit)));
 }
 
 /* ---- fields ---- */
 
-/** @typedef {{name: string, value: string}} Setting a value of a field, or PRESENT, or REPEATED if its object has it again */
+/**
+ * @typedef {{name: string, space: string, text: string}} Field
+ *     A field of the top level, with all that is nested in it. `space` is the white space before it.
+ * @typedef {{head: string, fields: Field[], tail: string}} Outline
+ *     A value, whose fields have one character between them.
+ */
 
-const PRESENT = '', REPEATED = '\n';
-
-/** Adds a field to those of an object.
- * @param {Set<string>} names @param {string} name @returns {Setting[]} */
-function mention(names, name) {
-    const values = names.has(name) ? [PRESENT, REPEATED] : [PRESENT];
-    names.add(name);
-    return values.map(value => ({name, value}));
+/** @param {string} bytes @returns {Outline | undefined} nothing unless they are an object of JSON */
+function jsonOutline(bytes) {
+    const start = bytes.indexOf('{') + 1, end = bytes.slice(0, bytes.lastIndexOf('}')).trimEnd().length, fields = [];
+    if (jsonFlaw(bytes) || !/^\s*\{/.test(bytes))
+        return undefined;
+    let depth = 0, from = start;
+    for (const {0: token, index} of `${bytes.slice(start, end)},`.matchAll(/"[^"\\]*(?:\\.[^"\\]*)*"|[[\]{},]/g)) {
+        depth += Number(token === '[' || token === '{') - Number(token === ']' || token === '}');
+        if (token !== ',' || depth > 0 || start === end)
+            continue;
+        const member = bytes.slice(from, start + index), text = member.trimStart();
+        fields.push({name: utf8(JSON.parse(textOf(jsonTokens(text)[0]) || '')), space: member.slice(0, -text.length), text});
+        from = start + index + 1;
+    }
+    return {head: bytes.slice(0, start), fields, tail: bytes.slice(end)};
 }
 
-/** Returns the settings of a JSON text. The elements of an array count as values of its field.
- * @param {string} bytes valid JSON @returns {Setting[]} */
-function jsonSettings(bytes) {
-    const open = [{name: '', names: new Set()}];
-    return jsonTokens(bytes).flatMap((token, i, tokens) => {
-        const inner = lastOf(open);
-        if (token === '{' || token === '[') {
-            open.push({name: inner.name, names: new Set()});
-        } else if (token === '}' || token === ']') {
-            open.pop();
-        } else if (tokens[i + 1] === ':') {
-            inner.name = utf8(JSON.parse(textOf(token) || ''));
-            return mention(inner.names, inner.name);
-        } else if (token !== ',' && token !== ':') {
-            return {name: inner.name, value: token};
-        }
-        return [];
-    });
+/** Matches the end of the line before a field: the next one begins with a word, and does not continue a list or a command. */
+const BEFORE_FIELD = /(?<![\\,]\r?)\n(?=["']?[\w\x80-\xff])/;
+/** Finds the name of a field or section. A shell's variable is the same with or without a word that declares it. */
+const FIELD_NAME = /^(?:(?:export|readonly|declare|typeset)(?:[ \t]+-\w+)*[ \t]+)?["']?(\[.*?\]|[\w\x80-\xff][\w\x80-\xff./-]*)/;
+
+/** Divides text such as YAML, an INI file or a shell script. A section is one field, and what precedes the first field has no name.
+ * @param {string} bytes @returns {Outline} */
+function lineOutline(bytes) {
+    const head = bytes.startsWith('\xef\xbb\xbf') ? bytes.slice(0, 3) : '', tail = bytes.endsWith('\n') ? '\n' : '';
+    const [first, ...sections] = bytes.slice(head.length, bytes.length - tail.length).split(/\n(?=\[)/);
+    const texts = [...first.startsWith('[') ? [first] : first.split(BEFORE_FIELD), ...sections];
+    return {head, fields: texts.map(text => ({name: FIELD_NAME.exec(text)?.[1] ?? '', space: '', text})), tail};
 }
 
-/** Matches the indentation and the name of a field. A shell's variable is the same with or without a word that declares it. */
-const FIELD_LINE = /^([ \t]*(?:- +)?)(?:(?:export|readonly|declare|typeset)(?:[ \t]+-\w+)*[ \t]+)?([\w"'][\w."'/-]*(?: [\w."'/-]+)*)[ \t]*[:=]/;
+/** Returns the one of two parts that differs from the base. @template T @param {T} base @param {T} mine @param {T} theirs */
+const changedOf = (base, mine, theirs) => mine === base ? theirs : mine;
 
-/** Finds the fields among lines such as `name: value` or `export name=value`, as in YAML, INI files and shell scripts. A deeper
- * indentation, an item of a list and a section each begin another object.
- * @param {string} bytes @returns {Setting[]} */
-function lineSettings(bytes) {
-    let open = /** @type {{depth: number, names: Set<string>}[]} */ ([]);
-    return bytes.split('\n').flatMap(line => {
-        const [, indent = '', name] = FIELD_LINE.exec(line) || [], depth = indent.length;
-        if (/^(\[|---)/.test(line))
-            open = [];
-        if (!name)
-            return [];
-        open = open.filter(outer => outer.depth < depth || (outer.depth === depth && !indent.includes('-')));
-        if (open.length === 0 || lastOf(open).depth < depth)
-            open.push({depth, names: new Set()});
-        return mention(lastOf(open).names, name);
-    });
+/** Returns the fields that an author has added, each under the name of the former field before it. Returns nothing if the
+ * author has changed the order of the former fields.
+ * @param {Map<string, Field>} base @param {Map<string, Field>} own */
+function additionsOf(base, own) {
+    const kept = [...base.keys()].filter(name => own.has(name)).reverse();
+    const additions = /** @type {Map<string | undefined, Field[]>} */ (new Map());
+    let former;
+    for (const [name, field] of own) {
+        if (!base.has(name))
+            (additions.get(former) ?? additions.set(former, []).get(former))?.push(field);
+        else if (name !== (former = kept.pop()))
+            return undefined;
+    }
+    return additions;
 }
 
-/** Returns the names of the fields that have a setting in a text which none of the others has.
- * @param {string} text @param {string[]} others */
-function newFields(text, others) {
-    const settingsOf = [text, ...others].some(jsonFlaw) ? lineSettings : jsonSettings;
-    const known = new Set(others.flatMap(settingsOf).map(setting => JSON.stringify(setting)));
-    return settingsOf(text).filter(setting => !known.has(JSON.stringify(setting))).map(({name}) => name);
-}
-
-/** Returns the lines that have a word, without the white space around them.
- * @param {string} bytes */
-const wordyLines = bytes => bytes.split('\n').map(line => line.trim()).filter(line => /[\w\x80-\xff]/.test(line));
-
-/** Returns the words of a text, each after the name of the field that has it.
- * @param {string} name @param {string} bytes */
-const wordsOfField = (name, bytes) => (bytes.match(/[\w\x80-\xff]+/g) || []).map(word => `${name} ${word}`);
-/** Returns the words of all fields. A line continues the field before it if it has no name, or begins like host:port or a URL.
- * @param {string} bytes */
-function lineWords(bytes) {
-    let name = '';
-    return bytes.split('\n').flatMap(line => {
-        const field = FIELD_LINE.exec(line);
-        if (field && !/^:\S/.test(line.slice(field[0].length - 1)))
-            name = field[2];
-        return wordsOfField(name, line);
-    });
-}
-
-/** @param {string} bytes */
-const jsonWords = bytes => jsonSettings(bytes).flatMap(({name, value}) => wordsOfField(name, value));
-
-/** Returns a part of the base that the merged text has more or less often than the changes of both explain. A move is a deletion and an
- * insertion, so it brings back a part that the other has deleted, and doubles one that the other has moved elsewhere.
- * @param {string[][]} texts the parts of the base, of the two changed texts, and of the merged one */
-function miscounted(texts) {
-    const counts = /** @type {Map<string, number[]>} */ (new Map(texts[0].map(part => [part, [0, 0, 0, 0]])));
-    texts.forEach((parts, i) => parts.forEach(part => {
-        const count = counts.get(part);
-        if (count)
-            count[i]++;
+/** Returns the fields of both authors, none of which both have changed, or nothing if their order is uncertain.
+ * @param {Map<string, Field>} base @param {Map<string, Field>} mine @param {Map<string, Field>} theirs */
+function fieldsOfBoth(base, mine, theirs) {
+    const [ours, others] = [mine, theirs].map(own => additionsOf(base, own));
+    if (!ours || !others || [...ours.keys()].some(name => others.has(name)))
+        return undefined;
+    /** @param {string} [name] */
+    const addedAfter = name => ours.get(name) ?? others.get(name) ?? [];
+    return addedAfter().concat([...base].flatMap(([name, {space, text}]) => {
+        const own = mine.get(name), other = theirs.get(name);
+        const kept = own && other && {name: own.name, space: changedOf(space, own.space, other.space), text: changedOf(text, own.text, other.text)};
+        return [...kept ? [kept] : [], ...addedAfter(name)];
     }));
-    return texts[0].find(part => {
-        const [, mine, theirs, both] = (counts.get(part) || []).map((count, _, [base]) => count - base);
-        const shared = mine + theirs - both; // Both may have made the same additions or deletions.
-        return shared < Math.min(0, Math.max(mine, theirs)) || shared > Math.max(0, Math.min(mine, theirs));
-    });
 }
 
-/** Returns a text with the changes of both, or else the field that both have changed, if that is known. Binary values are
- * never merged, nor is JSON that would become invalid. Edits at different places may still concern one field, so the result
- * must not repeat a field, bring back a deleted field, line or word, or give a field of JSON a value that neither has written.
+/** Returns a value with the changes of both, or else a field that both have changed, if there is one. Each field comes whole from
+ * one author, because nothing identifies the records and items within it. Binary values, and values that repeat a name, are
+ * never merged. Names of text are compared without case, as some programs do.
  * @param {string} base @param {string} mine @param {string} theirs @returns {{both?: string, field?: string}} */
 function merged(base, mine, theirs) {
-    if ([base, mine, theirs].some(bytes => textOf(bytes) === undefined))
+    const values = [base, mine, theirs], isJson = !values.every(jsonFlaw), outlineOf = isJson ? jsonOutline : lineOutline;
+    if (values.some(bytes => textOf(bytes) === undefined))
         return {};
-    const both = combined(base, mine, theirs);
-    if (both === undefined || (!jsonFlaw(mine) && !jsonFlaw(theirs) && jsonFlaw(both))) {
-        const changed = new Set(newFields(theirs, [base, mine]));
-        return {field: newFields(mine, [base, theirs]).find(name => changed.has(name))};
-    }
-    const [field] = newFields(both, [mine, theirs]);
-    if (field !== undefined)
-        return {field};
-    const texts = [base, mine, theirs, both], isJson = !texts.some(jsonFlaw);
-    const moved = miscounted(texts.map(text => (isJson ? jsonSettings : lineSettings)(text).map(setting => JSON.stringify(setting))));
-    if (moved !== undefined)
-        return {field: JSON.parse(moved).name};
-    return (isJson ? [jsonWords] : [wordyLines, lineWords]).every(partsOf => miscounted(texts.map(partsOf)) === undefined) ? {both} : {};
+    if (mine === base || theirs === base || mine === theirs)
+        return {both: changedOf(base, mine, theirs)};
+    const outlines = values.flatMap(bytes => outlineOf(bytes) ?? []);
+    const named = outlines.map(({fields}) => new Map(fields.map(field => [isJson ? field.name : field.name.toLowerCase(), field])));
+    if (outlines.length < values.length || named.some((fields, i) => fields.size < outlines[i].fields.length))
+        return {};
+    const [former, own, other] = named, [a, b, c] = outlines;
+    const shared = [...former, ...own].find(([name]) => [own, other].every(side => side.get(name)?.text !== former.get(name)?.text));
+    if (shared)
+        return {field: shared[1].name};
+    const fields = fieldsOfBoth(former, own, other);
+    if (!fields)
+        return {};
+    const both = changedOf(a.head, b.head, c.head) + fields.map(({space, text}) => space + text).join(isJson ? ',' : '\n')
+        + changedOf(a.tail, b.tail, c.tail);
+    // A new neighbour can change what a line means, as the heading of a section does.
+    const found = outlineOf(both)?.fields ?? [];
+    return fields.every(({text}, i) => found[i]?.text === text) ? {both} : {};
 }

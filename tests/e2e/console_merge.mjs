@@ -26,62 +26,55 @@ function randomNumbers(state = 1) {
 const json = fields => JSON.stringify(fields, null, 1);
 const script = fields => Object.entries(fields).map(([name, value]) => `export ${name}=${value}\n`).join('');
 
-test('changes at different places are merged', () => expect('both', [
+test('changes of different fields are merged', () => expect('both', [
     ['a=1\nb=2\n', 'a=3\nb=2\n', 'a=1\nb=4\nc=5\n', 'a=3\nb=4\nc=5\n'],
-    ['a=1\nb=2\n', 'a=3\nb=2\n', 'a=1\nb=4\n', 'a=3\nb=4\n'],
+    ['a=1\nb=2', 'a=1\nb=4', 'a=1\nb=2\nc=5\n', 'a=1\nb=4\nc=5\n'],
     ['a\r\nb\r\nc\r\n', 'x\r\na\r\nb\r\nc\r\n', 'a\r\nb\r\n', 'x\r\na\r\nb\r\n'],
-    ['a b c', 'x b c', 'x b y', 'x b y'],
-    ['a: on\nb: 1\nc: off\n', 'a: off\nb: 1\nc: on\n', 'a: off\nb: 1\nc: off\n', 'a: off\nb: 1\nc: on\n'],
+    ['# x\na:\n- 1\nb: 1\n', '# y\na:\n- 1\nb: 2\n', '# x\na:\n- 1\n- 2\nb: 1\n', '# y\na:\n- 1\n- 2\nb: 2\n'],
     ['{"a": {"x": 1}, "b": {"x": 1}}', '{"a": {"x": 2}, "b": {"x": 1}}', '{"a": {"x": 1}, "b": {"x": 3}}', '{"a": {"x": 2}, "b": {"x": 3}}'],
-    ['- a: 1\n- b: 2\n', '- p: 1\n- a: 1\n- b: 2\n', '- a: 1\n- b: 2\n- p: 2\n', '- p: 1\n- a: 1\n- b: 2\n- p: 2\n'],
+    ['{"a":"},\\"","A":[1,{}]}', '{"a":1.0e3,"A":[1,{}]}', '{"a":"},\\"","A":[]}\n', '{"a":1.0e3,"A":[]}\n'],
+    ['{"a":1,"b":2}', '{"a":1}', '{"b":2}', '{}'],
     ['[s]\na=1\n[t]\n', '[s]\np=1\na=1\n[t]\n', '[s]\na=1\n[t]\np=2\n', '[s]\np=1\na=1\n[t]\np=2\n'],
     [script({a: 1, b: 2}), script({p: 1, a: 1, b: 2}), script({a: 1, b: 2, q: 2}), script({p: 1, a: 1, b: 2, q: 2})],
-    [json({a: 1, b: 2, c: 3, d: 4}), json({b: 2, c: 3, d: 4}), json({b: 2, c: 3, d: 5}), json({b: 2, c: 3, d: 5})],
-    [json({a: 1, b: 2, c: 3, d: 4}), json({b: 2, c: 3, a: 1, d: 4}), json({a: 1, b: 2, c: 3, d: 4}), json({b: 2, c: 3, a: 1, d: 4})],
+    [json({a: 1, b: 2, c: 3, d: 4}), json({b: 2, c: 3, d: 4}), json({a: 1, b: 2, c: 3, d: 5}), json({b: 2, c: 3, d: 5})],
 ]));
 
-test('changes that overlap, or may overlap, and binary values are not merged', () => expect('both', [
-    ['a\n', 'a\nb\n', 'a\nc\n'],
-    ['x.a: 1\nx.b: 1\n', 'x.b: 1\n', 'y.a: 1\nx.b: 1\n'],
-    ['1.0.0', '2.0.0', '1.0.1'],
-    ['[{on: 0, id: a}, {on: 0, id: b}]', '[{on: 0, id: b}]', '[{on: 1, id: a}, {on: 0, id: b}]'],
-    ['port=10', 'port=20', 'port=11'],
-    ['admins: [ann, bob, cy, dee]', 'admins: [bob, cy, dee, ann]', 'admins: [bob, cy, dee]'],
-    ['hosts=a b c d\nx=1\nfirst=a', 'hosts=b c d a\nx=1\nfirst=z', 'hosts=b c d\nx=1\nfirst=a'],
-    ['admins: [ann, bob,\n  cy, dee]\n', 'admins: [bob,\n  cy, dee, ann]\n', 'admins: [bob,\n  cy, dee]\n'],
-    ['h: [a:80, b:80,\n  c:80, d:80]\n', 'h: [b:80,\n  c:80, d:80, a:80]\n', 'h: [b:80,\n  c:80, d:80]\n'],
-    ['h: [s://a, s://b,\n  s://c, s://d]\n', 'h: [s://b,\n  s://c, s://d, s://a]\n', 'h: [s://b,\n  s://c, s://d]\n'],
-    ['{"admins": "ann,bob,cy,dee"}', '{"admins": "bob,cy,dee,ann"}', '{"admins": "bob,cy,dee"}'],
-    ['\xff a b c', '\xff x b c', '\xff a b y'],
-]));
-
-test('two changes or additions of one field are a conflict on that field', () => expect('field', [
-    ['{"a": "x y z"}', '{"a": "X y z"}', '{"a": "x y Z"}', 'a'],
-    ['{"a": 1}', '{"a": 2}', '{"a": 3}', 'a'],
-    ['{"a": 1, "b": 2}', '{"\\u0070": [], "a": 1, "b": 2}', '{"a": 1, "b": 2, "p": []}', 'p'],
-    ['a: 1\nb: 2\n', 'p: 1\na: 1\nb: 2\n', 'a: 1\nb: 2\np: 2\n', 'p'],
-    [script({a: 1, b: 2}), script({p: 1, a: 1, b: 2}), script({a: 1, b: 2, p: 2}), 'p'],
-    [script({p: 0, a: 1, b: 2, c: 3}), script({a: 1, b: 2, p: 1, c: 3}), script({a: 1, b: 2, c: 3, p: 2}), 'p'],
-    ['a=1\nb=2\n', 'declare -x p=1\na=1\nb=2\n', 'a=1\nb=2\np=2\n', 'p'],
-    ['a = 1\nb = 2\n', 'log level = 1\na = 1\nb = 2\n', 'a = 1\nb = 2\nlog level = 2\n', 'log level'],
-]));
-
-test('a move does not undo a deletion', () => {
-    const base = {a: 1, b: 2, c: 3, d: {e: 4}}, {a, ...rest} = base;
-    expect('field', [
-        [json(base), json(rest), json({b: 2, c: 3, a, d: {e: 4}}), 'a'],
-        [json(base), json(rest), json({b: 2, c: 3, a: 9, d: {e: 4}}), 'a'],
-        [json(base), json(rest), json({b: 2, c: 3, d: {a, e: 4}}), 'a'],
-        [json({l: [1, 2, 3, 4]}), json({l: [2, 3, 4]}), json({l: [2, 3, 1, 4]}), 'l'],
-        [script({a: 1, b: 2, c: 3}), script({b: 2, c: 3}), script({b: 2, c: 3, a: 1}), 'a'],
+test('lists, repeated names, new orders and binary values are not merged', () => {
+    const [al, bo] = ['al', 'bo'].map(name => ({name, admin: true})), revoked = {...al, admin: false};
+    const lines = heading => records => records.map(({name, admin}) => `${heading}name: ${name}\n  admin: ${admin}\n`).join('');
+    for (const write of [json, users => json({users}), lines('- '), lines('[[user]]\n'), lines('user:\n  '), lines('')])
+        expect('both', [[[al, bo], [bo, al], [revoked, bo]].map(write)]);
+    expect('both', [
+        ['a\n', 'a\nb\n', 'a\nc\n'],
+        ['x\ny\nz\n', 'y\nz\n', 'y\nz\nx\n'],
+        ['a=1\nb=2\nc=3\n', 'b=2\na=1\nc=3\n', 'a=1\nb=2\nc=4\n'],
+        ['p=1\na=1\nb=1\n', 'p=2\na=1\nb=1\n', 'p=1\na=1\nb=1\np=3\n'],
+        ['{"p":1,"a":1}', '{"p":2,"a":1}', '{"p":1,"a":1,"p":3}'],
+        ['{"a":1,"b":1}', '{"a":2,"b":1}', '{"a":1,"b":1'],
+        ['a=1\nb=1\n', 'a=1\n[s]\n', 'a=1\nb=1\nc=1\n'],
+        ['a=\xff\nb=1\n', 'a=\xfe\nb=1\n', 'a=\xff\nb=2\n'],
     ]);
-    expect('both', [['x\ny\nz\n', 'y\nz\n', 'y\nz\nx\n'], ['w\nx\ny\nz\n', 'x\ny\nw\nz\n', 'x\ny\nz\nw\n']]);
 });
 
-test('a change that meets no other is reproduced', () => {
-    const draw = randomNumbers(), text = () => Array.from({length: draw(30)}, () => 'ab \n'[draw(4)]).join('');
-    expect('both', Array.from({length: 300}, () => [text(), text()]).map(([a, b]) => [a, b, a, b]));
+test('two changes, additions or deletions of one field are a conflict on that field', () => expect('field', [
+    ['{"a": "x y z"}', '{"a": "X y z"}', '{"a": "x y Z"}', 'a'],
+    ['{"a": {"x": 1, "y": 1}}', '{"a": {"x": 2, "y": 1}}', '{"a": {"x": 1, "y": 2}}', 'a'],
+    ['{"a": 1, "b": 2}', '{"\\u0070": [], "a": 1, "b": 2}', '{"a": 1, "b": 2, "p": []}', 'p'],
+    ['{"a": 1, "d": {}}', '{"d": {}}', '{"d": {"a": 1}}', 'a'],
+    ['admins=ann,bob\nguests=cy\n', 'admins=bob\nguests=cy\n', 'admins=bob\nguests=cy,ann\n', 'admins'],
+    ['h=a=s://a,\nb=s://b,\nc=s://c\n', 'h=b=s://b,\nc=s://c\n', 'h=a=s://a,\nb=s://b,\nc=s://d\n', 'h'],
+    ['[s]\na=1\nb=1\n', '[s]\na=2\nb=1\n', '[s]\na=1\nb=2\n', '[s]'],
+    ['\xef\xbb\xbfa: 1\nb: 2\n', '\xef\xbb\xbf"p": 1\na: 1\nb: 2\n', '\xef\xbb\xbfa: 1\nb: 2\np: 2\n', 'p'],
+    ['User a\n', 'Port 1\nUser a\n', 'User a\nPort 2\n', 'Port'],
+    ['a=1\nb=2\n', 'declare -x p=1\na=1\nb=2\n', 'a=1\nb=2\nexport p=2\n', 'p'],
+]));
+
+test('a pasted text includes a change only if it has all its edits', () => {
+    const includes = text => globalThis.includesEdits('a b\nc\nd\n', text, 'a x\nc\n');
+    assert.deepEqual(['y x\nc\n', 'a x\nc\nd\n', 'a b\nc\n'].map(includes), [true, false, false]);
 });
+
+test('a value that has one author is reproduced', () => expect('both', [['[1]', '[2]', '[1]', '[2]'], ['a\na', 'b', 'b', 'b']]));
 
 for (const [kind, write, read] of [
     ['indented JSON', json, text => [...text.matchAll(/"(\w)": (\d+)/g)]],
