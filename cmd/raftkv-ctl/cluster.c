@@ -27,6 +27,28 @@ int read_status(struct ctl *c, const char *path, struct api_status *s)
     return code == 0 ? EXIT_DONE : ctl_failed(c, code, &err, nullptr);
 }
 
+int ctl_check_newcomer(struct ctl *c, struct client *cluster, struct err *err)
+{
+    struct api_status status;
+    struct api_node leader;
+    char path[sizeof("/members//node") + LIMIT_NAME_BYTES];
+    int code = client_status(cluster, "/status", CLIENT_LEADER, &c->reply, &status, err);
+    if (code != 0 || status.format == STATE_FORMAT_LATEST)
+        return code;
+    if (!status.leader[0])
+        return err_set(err, ERR_NO_LEADER, "no leader is known (%s)", c->reply.endpoint);
+    snprintf(path, sizeof(path), "/members/%s/node", status.leader);
+    code = client_read(cluster, path, &c->reply, err);
+    code = code ? code : api_node_decode(ctl_body(c), &leader, err);
+    if (code != 0 || leader.setup.time_ms != 0)
+        return code;
+    return err_set(err, ERR_UPGRADE_PENDING,
+                   "an empty cluster needs data format 7 to become a standby or a shard, and its "
+                   "leader %s runs an earlier release; install this one on its members, and run "
+                   "'raftkv-ctl upgrade' with its endpoints",
+                   status.leader);
+}
+
 /* ---- status ---- */
 
 static int by_name(const void *a, const void *b)

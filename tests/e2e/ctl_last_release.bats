@@ -28,7 +28,7 @@ load shard
     NODE_PROGRAM=$old_node start_site a 1 --data-format 3
     NODE_PROGRAM=$old_node start_site b 1 --data-format 3
     wait_ready a1 b1
-    move b --start m
+    RAFTKV_BIN=${old_node%/*} move b --start m
     stop_node b1
     run -4 at a shard adopt --start m
     assert_output --partial 'needs a later data format'

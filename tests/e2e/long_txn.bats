@@ -196,7 +196,7 @@ passes_everywhere() {
     prepare_node b1
     NODE_PROGRAM=$old_node start_etcd_node b1 --cluster "b1=$(site_urls b)"
     wait_ready b1
-    raftkv-ctl --endpoints "$(client_url_of m1)" mirror start --to "$(site_urls b)" --wait "${E2E_WAIT_SECONDS}s"
+    "${old_node%/*}/raftkv-ctl" --endpoints "$(client_url_of m1)" mirror start --to "$(site_urls b)" --wait "${E2E_WAIT_SECONDS}s"
     revision=$(client put m1)
     await mirror_is b ".version >= $revision"
     client stored b1 "$revision"

@@ -150,8 +150,10 @@ class Store:
     def ctl(self, clusters, *words, statuses=(0,)):
         """Returns the exit status and the output."""
         print(clusters, *words)
+        # Only the program of its own release makes a shard of an empty cluster of 0.5.0.
+        bin = next((c.bin for c in self.clusters if c.url in words and c not in self.owners()), self.bin)
         command = self.command = subprocess.Popen(
-            [f'{self.bin}/raftkv-ctl', '--endpoints', ','.join(c.url for c in clusters), '--timeout', '20s', *words],
+            [f'{bin}/raftkv-ctl', '--endpoints', ','.join(c.url for c in clusters), '--timeout', '20s', *words],
             stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
         try:
             output = command.communicate(timeout=WAIT_SECONDS)[0]

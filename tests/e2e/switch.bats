@@ -288,7 +288,7 @@ old_sites() { # FORMAT
 @test "each site of a mirror in format 3 switches when it is upgraded" {
     local name
     old_sites 3
-    at a mirror start --to "$(site_urls b)" --wait "${E2E_WAIT_SECONDS}s"
+    RAFTKV_BIN=${old_node%/*} at a mirror start --to "$(site_urls b)" --wait "${E2E_WAIT_SECONDS}s"
     for name in a1 b1; do
         upgrade_node $name
         has_format $name 6
@@ -303,7 +303,7 @@ old_sites() { # FORMAT
 @test "each shard in format 3 switches when it is upgraded" {
     local name
     old_sites 3
-    move b --start m
+    RAFTKV_BIN=${old_node%/*} move b --start m
     for name in b1 a1; do
         upgrade_node $name
         has_format $name 6

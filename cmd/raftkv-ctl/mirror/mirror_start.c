@@ -139,12 +139,13 @@ static int check_target(const struct start *s, struct err *err)
 
 /* The copy replaces the target's users, and also whether it asks for them. The source must not refuse the
  * caller after the target has begun to follow. */
-static int check_users(struct start *s, struct err *err)
+static int check_newcomer(struct start *s, struct err *err)
 {
     bool source = false, target = false;
     if (s->standby.side.role != MIRROR_NONE)
         return 0;
     int code = ctl_check_admin(s->c, s->target, &target, err);
+    code = code ? code : ctl_check_newcomer(s->c, s->target, err);
     if (code != 0)
         return target_failed(code, err);
     code = ctl_check_admin(s->c, s->source->client, &source, err);
@@ -220,7 +221,7 @@ static int bind_both(struct start *s, struct buf *source, struct buf *standby, s
     code = introduce(c, s->target, "--standby-urls", o->standby_urls, standby, err);
     if (code != 0)
         return code == ERR_USAGE ? code : target_failed(code, err);
-    code = check_users(s, err);
+    code = check_newcomer(s, err);
     if (code != 0)
         return code;
     code = post(c, s->target, "/mirror/follow", source, &s->standby, err);

@@ -127,6 +127,7 @@ static int check_newcomer(struct move *m, struct err *err)
     int code = client_text_from(m->target->client, m->target->at, "/metrics", &c->reply, err);
     bool used = code == 0 && shows_use(&c->reply.body);
     code = code ? code : ctl_check_admin(c, m->target->client, &target, err);
+    code = code ? code : ctl_check_newcomer(c, m->target->client, err);
     if (code != 0)
         return target_failed(code, err);
     if (used)
