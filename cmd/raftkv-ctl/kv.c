@@ -197,7 +197,7 @@ const struct ctl_command put_command = {
                 "A VALUE of - reads standard input, except after --. In scripts, use\n"
                 "put -- \"$key\" \"$value\" or put --file - -- \"$key\".\n"
                 "With --ttl and CMD, the key is kept while CMD runs, and deleted at the end.\n"
-                "If the key exists without a lease, it is left alone, and CMD is not run.\n\n"
+                "If the key exists with another value or TTL, it stays, and CMD is not run.\n\n"
                 "  raftkv-ctl put greeting hello\n"
                 "  raftkv-ctl put page - <index.html\n"
                 "  raftkv-ctl put --ttl 10s svc/web/a 10.0.0.9:80 -- ./server\n",

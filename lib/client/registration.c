@@ -10,7 +10,8 @@
 enum {
     ROUND_MAX_MS = 10000, /* a deleted key returns within this time, however long its TTL is */
     RETRY_MS = 250,
-    CLAIMS_MAX = 100, /* in one round, each of which fails only if another write has succeeded */
+    DISPLACED_MS = 1000, /* the instance that has taken the key over may fail and delete it */
+    CLAIMS_MAX = 100,    /* in one round, each of which fails only if another write has succeeded */
 };
 
 void registration_init(struct registration *r, struct slice key, struct slice value,
@@ -59,24 +60,38 @@ static int read_key(const struct registration *r, struct client *c, struct clien
     return 0;
 }
 
-/* Returns why an existing key of another writer must be left alone, or NULL. */
-static const char *obstacle(const struct registration *r, const struct present_key *key)
+/* Fails unless an existing key of another writer looks like that of the program's previous run.
+ * `ttl_ms` is what the cluster has granted to ours. */
+static int check_takeover(const struct registration *r, const struct present_key *key,
+                          uint64_t ttl_ms, struct client *c, struct client_reply *reply,
+                          struct err *err)
 {
     if (r->written)
-        return "another writer has replaced the key";
+        return err_set(err, ERR_PRECONDITION_FAILED, "another writer has replaced the key");
     if (key->lease == 0)
-        return "the key exists and is permanent, and a registration would destroy it; choose "
-               "another key, or delete this one first";
-    if (!key->has_our_value)
-        return "the key exists with another value and a lease, and may be a lock or another "
-               "registration; choose another key, wait until this one expires, or delete it";
-    return nullptr;
+        return err_set(err, ERR_PRECONDITION_FAILED,
+                       "the key exists and is permanent, and a registration would destroy it; "
+                       "choose another key, or delete this one first");
+    if (key->has_our_value) {
+        struct reply_leases page;
+        const int code = client_leases(c, key->lease, nullptr, reply, &page, err);
+        if (code != 0)
+            return code == ERR_LEASE_UNKNOWN ? 0 : code;
+        const bool has_our_ttl = page.count == 1 && page.leases[0].ttl_ms == ttl_ms;
+        reply_leases_release(&page);
+        if (has_our_ttl)
+            return 0;
+    }
+    return err_set(err, ERR_PRECONDITION_FAILED,
+                   "the key exists with another %s, and may be a lock or another registration; "
+                   "choose another key, wait until this one expires, or delete it",
+                   key->has_our_value ? "TTL" : "value");
 }
 
 /* Makes the key ours, if it may be replaced. The write requires the version that was read, because a key gains or loses a lease
  * only with a new version. */
-static int claim_key(struct registration *r, struct client *c, struct client_reply *reply,
-                     struct err *err)
+static int claim_key(struct registration *r, uint64_t ttl_ms, struct client *c,
+                     struct client_reply *reply, struct err *err)
 {
     const struct lock_holder *h = &r->hold;
     for (unsigned i = 0; i < CLAIMS_MAX; i++) {
@@ -84,9 +99,8 @@ static int claim_key(struct registration *r, struct client *c, struct client_rep
         int code = read_key(r, c, reply, &key, err);
         if (code != 0 || key.lease == h->lease)
             return code;
-        const char *why = key.version > 0 ? obstacle(r, &key) : nullptr;
-        if (why)
-            return err_set(err, ERR_PRECONDITION_FAILED, "%s", why);
+        if (key.version > 0 && (code = check_takeover(r, &key, ttl_ms, c, reply, err)) != 0)
+            return code;
         code = client_put_leased(c, h->key, r->value, (struct client_life){.lease = h->lease},
                                  key.version > 0 ? CONDITION_VERSION : CONDITION_ABSENT,
                                  key.version, reply, err);
@@ -103,7 +117,7 @@ int registration_refresh(struct registration *r, struct client *c, struct client
     r->restored = false;
     client_read_latest(c);
     int code = extend_lease(&r->hold, c, reply, err);
-    code = code ? code : claim_key(r, c, reply, err);
+    code = code ? code : claim_key(r, reply->ttl_ms, c, reply, err);
     r->written |= code == 0;
     return code;
 }
@@ -137,7 +151,9 @@ void registration_keep(struct registration *r, struct client *c, struct client_r
         h->trouble = code == 0 ? (struct err){} : err;
         h->trouble.code = code;
         const bool hurries = code != 0 && registration_is_outage(code, reply);
-        at_us = start_us + (hurries ? RETRY_MS : round_ms) * 1000;
+        const uint64_t pause_ms =
+            code == ERR_PRECONDITION_FAILED ? MIN(round_ms, DISPLACED_MS) : round_ms;
+        at_us = start_us + (hurries ? RETRY_MS : pause_ms) * 1000;
         h->changed(h->argument);
     }
 }

@@ -4,8 +4,8 @@
  *
  * The key is ours while it has our lease. The lease is granted before the key is written, so that this can be
  * told even after a write with an unknown outcome, and so that revoking it cannot delete the key of another
- * writer. Such a key is replaced only if it has a lease and our value, as that of the program's previous run has, because
- * any other value would be lost when the registration ends. Only the first write does that, so that two registrations
+ * writer. Such a key is replaced only if it has our value and our TTL, as that of the program's previous run has, because
+ * any other key would be lost when the registration ends. Only the first write does that, so that two registrations
  * of one key do not alternate.
  */
 #ifndef RAFTKV_CLIENT_REGISTRATION_H

@@ -169,8 +169,8 @@ spares_other_keys() { # DATA_FORMAT
     run -3 ctl put --ttl 1h k v -- touch ran
     assert_output --partial 'the key exists with another value'
     value_is k theirs
-    run -3 ctl lock held -- raftkv-ctl put --ttl 1h held v -- touch ran
-    assert_output --partial 'may be a lock'
+    run -3 ctl lock held --value v -- raftkv-ctl put --ttl 1h held v -- touch ran
+    assert_output --partial 'another TTL, and may be a lock'
     ctl put --ttl 1h k v
     run -0 ctl put --ttl 1h k v -- raftkv-ctl get k
     assert_output v
@@ -209,7 +209,7 @@ spares_other_keys() { # DATA_FORMAT
     run -1 ctl get k
 }
 
-@test "put with CMD: it takes over a key with its value and a lease, and no other" {
+@test "put with CMD: it takes over a key with its value and TTL, and no other" {
     spares_other_keys 7
 }
 

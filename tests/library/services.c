@@ -163,8 +163,12 @@ static void test_registration(raftkv *kv)
     gives(raftkv_delete(kv, TEXT("r/a"), nullptr, nullptr), OK);
     ok(check_becomes(r, RAFTKV_OK) && has_value(kv, "r/a", "ours"), "a deleted key returns");
 
-    gives(raftkv_register(kv, TEXT("r/a"), TEXT("next"), TTL_MS, &successor), CONDITION_FAILED);
+    raftkv_registration_free(r);
+    gives(raftkv_register(kv, TEXT("r/a"), TEXT("ours"), LONG_TTL_MS, &r), OK);
+    gives(raftkv_register(kv, TEXT("r/a"), TEXT("next"), LONG_TTL_MS, &successor),
+          CONDITION_FAILED);
     has_str(raftkv_message(kv), "another value", "the key of another registration is refused");
+    gives(raftkv_register(kv, TEXT("r/a"), TEXT("ours"), TTL_MS, &successor), CONDITION_FAILED);
     gives(raftkv_register(kv, TEXT("r/a"), TEXT("ours"), LONG_TTL_MS, &successor), OK);
     gives(raftkv_registration_release(r), OK);
     gives(raftkv_registration_release(r), INVALID);

@@ -237,7 +237,7 @@ class Coordination(Case):
         self.assertIsNone(self.text(""))
         self.assertRaises(raftkv.ClosedError, registration.check)
 
-    def test_a_registration_takes_over_only_a_key_with_its_value_and_a_lease(self) -> None:
+    def test_a_registration_takes_over_only_a_key_with_its_value_and_ttl(self) -> None:
         self.kv.put(self.p, "precious")
         self.assertRaisesRegex(raftkv.ConditionFailedError, "is permanent", self.kv.register, self.p, "here")
         self.assertEqual(self.text(""), "precious")
@@ -245,7 +245,8 @@ class Coordination(Case):
         self.assertRaisesRegex(raftkv.ConditionFailedError, "another value", self.kv.register, self.p, "here")
         self.assertEqual(self.text(""), "theirs")
         self.kv.put(self.p, "here", ttl=3600)
-        with self.kv.register(self.p, "here"):
+        self.assertRaisesRegex(raftkv.ConditionFailedError, "another TTL", self.kv.register, self.p, "here")
+        with self.kv.register(self.p, "here", ttl=3600):
             self.assertEqual(self.text(""), "here")
             self.kv.put(self.p, "here")
         self.assertEqual(self.text(""), "here")
