@@ -46,11 +46,11 @@ function hunksAlong(rounds, i) {
 }
 
 /** Returns the fewest edits that turn `a` into `b` (Myers, "An O(ND) Difference Algorithm and Its Variations", 1986).
- * @param {string[]} a @param {string[]} b @returns {Hunk[]} */
-function hunksOf(a, b) {
+ * @param {string[]} a @param {string[]} b @param {number} budget in steps @returns {Hunk[]} */
+function hunksOf(a, b, budget = DIFF_STEPS) {
     const [head, tail] = commonEnds(a, b), to = a.length - tail, end = b.length - tail;
     const rounds = /** @type {Int32Array[]} */ ([]); // rounds[d][i] is how far in `a` d edits with i insertions can get.
-    for (let d = 0, steps = 0; steps < DIFF_STEPS && head < to && head < end; d++) {
+    for (let d = 0, steps = 0; steps < budget && head < to && head < end; d++) {
         const before = lastOf(rounds), round = new Int32Array(d + 1);
         for (let i = 0; i <= d; i++, steps++) {
             let x = d === 0 ? head : inserts(before, i) ? before[i - 1] : before[i] + 1, y = x - d + 2 * i;
@@ -63,6 +63,29 @@ function hunksOf(a, b) {
         rounds.push(round);
     }
     return head < to || head < end ? [{from: head, to, start: head, end}] : [];
+}
+
+/** @typedef {{from: number, to: number, bytes: string}} Edit replaces the bytes from `from` up to `to` */
+
+/** Returns the offset of each part, and of the end.
+ * @param {string[]} parts @param {number} at that of the first */
+const offsetsOf = (parts, at) => [at, ...parts.map(part => at += part.length)];
+
+/** Returns what was done to a text. It goes down to words only where lines were replaced one for one, because words alone
+ * could mistake the rest of a deleted line for its neighbour.
+ * @param {string} before @param {string} after @returns {Edit[]} */
+function editsOf(before, after) {
+    const [a, b] = [before, after].map(text => /** @type {string[]} */ (text.match(/[^\n]*\n|[^\n]+/g) || []));
+    const lineAt = offsetsOf(a, 0);
+    return hunksOf(a, b).flatMap(({from, to, start, end}) => {
+        if (to - from !== end - start)
+            return {from: lineAt[from], to: lineAt[to], bytes: b.slice(start, end).join('')};
+        return a.slice(from, to).flatMap((line, i) => {
+            const [x, y] = [line, b[start + i]].map(wordsOf), wordAt = offsetsOf(x, lineAt[from + i]);
+            return hunksOf(x, y, DIFF_STEPS * line.length / before.length)
+                .map(h => ({from: wordAt[h.from], to: wordAt[h.to], bytes: y.slice(h.start, h.end).join('')}));
+        });
+    });
 }
 
 /* ---- drawing ---- */

@@ -27,7 +27,7 @@ function languageOf(key, bytes) {
     const head = bytes.slice(0, SNIFFED_BYTES);
     if (/\.ya?ml$/i.test(key))
         return 'yaml';
-    if (/\.json$/i.test(key) || /^\s*(\{|\[\s*([[\]{"\d-]|true|false|null))/.test(head))
+    if (/\.json$/i.test(key) || /^\s*(\{|\[[\s[]*([\]{"\d-]|true|false|null))/.test(head))
         return 'json';
     return /^(#.*\r?\n|\r?\n)*(---\s|- |[\w."'/-]+:\s)/.test(head) ? 'yaml' : 'text';
 }

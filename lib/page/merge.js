@@ -1,36 +1,5 @@
 /* Merges two changes of one value. */
 
-/** @typedef {{from: number, to: number, bytes: string}} Edit replaces the bytes from `from` up to `to` */
-
-/** Returns the offset of each part, and of the end.
- * @param {string[]} parts @param {number} at that of the first */
-const offsetsOf = (parts, at) => [at, ...parts.map(part => at += part.length)];
-
-/** Returns what was done to a text. It goes down to words only where lines were replaced one for one, because words alone
- * could mistake the rest of a deleted line for its neighbour.
- * @param {string} before @param {string} after @returns {Edit[]} */
-function editsOf(before, after) {
-    const [a, b] = [before, after].map(text => /** @type {string[]} */ (text.match(/[^\n]*\n|[^\n]+/g) || []));
-    const lineAt = offsetsOf(a, 0);
-    return hunksOf(a, b).flatMap(({from, to, start, end}) => {
-        if (to - from !== end - start)
-            return {from: lineAt[from], to: lineAt[to], bytes: b.slice(start, end).join('')};
-        return a.slice(from, to).flatMap((line, i) => {
-            const [x, y] = [line, b[start + i]].map(wordsOf), wordAt = offsetsOf(x, lineAt[from + i]);
-            return hunksOf(x, y).map(h => ({from: wordAt[h.from], to: wordAt[h.to], bytes: y.slice(h.start, h.end).join('')}));
-        });
-    });
-}
-
-/** Returns whether a text has every edit that another has made to their base.
- * @param {string} base @param {string} text @param {string} other */
-function includesEdits(base, text, other) {
-    const own = new Set(editsOf(base, text).map(edit => JSON.stringify(edit)));
-    return editsOf(base, other).every(edit => own.has(JSON.stringify(edit)));
-}
-
-/* ---- fields ---- */
-
 /**
  * @typedef {{name: string, space: string, text: string}} Field
  *     A field of the top level, with all that is nested in it. `space` is the white space before it.
@@ -55,18 +24,45 @@ function jsonOutline(bytes) {
     return {head: bytes.slice(0, start), fields, tail: bytes.slice(end)};
 }
 
-/** Matches the end of the line before a field: the next one begins with a word, and does not continue a list or a command. */
-const BEFORE_FIELD = /(?<![\\,]\r?)\n(?=["']?[\w\x80-\xff])/;
-/** Finds the name of a field or section. A shell's variable is the same with or without a word that declares it. */
-const FIELD_NAME = /^(?:(?:export|readonly|declare|typeset)(?:[ \t]+-\w+)*[ \t]+)?["']?(\[.*?\]|[\w\x80-\xff][\w\x80-\xff./-]*)/;
+/** Finds the name in a line such as `name: value` or `export name=value`. */
+const SETTING = /^(?:(?:export|readonly|declare|typeset)(?: +-\w+)* +)?["']?([\w\x80-\xff./][\w\x80-\xff./ -]{0,200}?)["']?[ \t]*(?:=|:(?!\S))/;
+const SECTION = /^\[\[?[^[\]]+\]\]?(?=\s*(?:[#;]|$))/;
+/** Matches a line that belongs to the field before it: it is empty or indented, a comment, an item, or a closing bracket. */
+const CONTINUATION = /^(?:$|[\s#;)\]}]|- )/;
 
-/** Divides text such as YAML, an INI file or a shell script. A section is one field, and what precedes the first field has no name.
- * @param {string} bytes @returns {Outline} */
+/** Returns whether the lines of a field leave no string, bracket or list open, which the next line would continue.
+ * @param {string} text */
+function isClosed(text) {
+    const code = text.replace(/^[ \t]*;.*|(?<!\S)#.*|"[^"\\\n]*(?:\\.[^"\\\n]*)*"|'[^'\n]*'|(["'`]).*/gm, '$1');
+    return !/["'`]|<</.test(code) && !/[\\,]$/.test(code.trimEnd()) && code.split(/[[({]/).length === code.split(/[\])}]/).length;
+}
+
+/** Divides settings such as those of YAML, an INI file or a shell. A section is one field, and what precedes the first field has no name.
+ * @param {string} bytes @returns {Outline | undefined} nothing if any line may be something else */
 function lineOutline(bytes) {
-    const head = bytes.startsWith('\xef\xbb\xbf') ? bytes.slice(0, 3) : '', tail = bytes.endsWith('\n') ? '\n' : '';
-    const [first, ...sections] = bytes.slice(head.length, bytes.length - tail.length).split(/\n(?=\[)/);
-    const texts = [...first.startsWith('[') ? [first] : first.split(BEFORE_FIELD), ...sections];
-    return {head, fields: texts.map(text => ({name: FIELD_NAME.exec(text)?.[1] ?? '', space: '', text})), tail};
+    const head = /^(?:\xef\xbb\xbf)?(?:---\r?\n)?/.exec(bytes)?.[0] ?? '', tail = bytes.endsWith('\n') ? '\n' : '';
+    const fields = /** @type {Field[]} */ ([]);
+    for (const line of bytes.slice(head.length, bytes.length - tail.length).split('\n')) {
+        const section = SECTION.exec(line)?.[0], name = section ?? SETTING.exec(line)?.[1], last = lastOf(fields);
+        if (!name && (!CONTINUATION.test(line) || SECTION.test(line.trimStart())))
+            return undefined;
+        if (!last || section || (name && !last.name.startsWith('[')))
+            fields.push({name: name ?? '', space: '', text: line});
+        else
+            last.text += `\n${line}`;
+    }
+    return fields.every(({text}) => isClosed(text)) ? {head, fields, tail} : undefined;
+}
+
+/** Divides a value and two changes of it in the same way. Names of text are compared without case, as some programs do.
+ * Returns nothing if one of them is binary, has no fields, or repeats a name.
+ * @param {string[]} values */
+function divided(values) {
+    const isJson = !values.every(jsonFlaw), outlineOf = isJson ? jsonOutline : lineOutline;
+    const outlines = values.flatMap(bytes => textOf(bytes) !== undefined && outlineOf(bytes) || []);
+    const named = outlines.map(({fields}) => new Map(fields.map(field => [isJson ? field.name : field.name.toLowerCase(), field])));
+    return outlines.length === values.length && named.every((fields, i) => fields.size === outlines[i].fields.length)
+        ? {outlines, named, outlineOf, separator: isJson ? ',' : '\n'} : undefined;
 }
 
 /** Returns the one of two parts that differs from the base. @template T @param {T} base @param {T} mine @param {T} theirs */
@@ -103,28 +99,33 @@ function fieldsOfBoth(base, mine, theirs) {
     }));
 }
 
+/** Returns whether my value has each field that they have changed as they left it.
+ * @param {string} base @param {string} mine @param {string} theirs */
+function includesChange(base, mine, theirs) {
+    if (theirs === base || theirs === mine)
+        return true;
+    const [former, own, other] = divided([base, mine, theirs])?.named ?? [];
+    return Boolean(former && additionsOf(former, other))
+        && [...former.keys(), ...other.keys()].every(name => [former, own].some(side => side.get(name)?.text === other.get(name)?.text));
+}
+
 /** Returns a value with the changes of both, or else a field that both have changed, if there is one. Each field comes whole from
- * one author, because nothing identifies the records and items within it. Binary values, and values that repeat a name, are
- * never merged. Names of text are compared without case, as some programs do.
+ * one author, because nothing identifies the records and items within it.
  * @param {string} base @param {string} mine @param {string} theirs @returns {{both?: string, field?: string}} */
 function merged(base, mine, theirs) {
-    const values = [base, mine, theirs], isJson = !values.every(jsonFlaw), outlineOf = isJson ? jsonOutline : lineOutline;
-    if (values.some(bytes => textOf(bytes) === undefined))
-        return {};
     if (mine === base || theirs === base || mine === theirs)
-        return {both: changedOf(base, mine, theirs)};
-    const outlines = values.flatMap(bytes => outlineOf(bytes) ?? []);
-    const named = outlines.map(({fields}) => new Map(fields.map(field => [isJson ? field.name : field.name.toLowerCase(), field])));
-    if (outlines.length < values.length || named.some((fields, i) => fields.size < outlines[i].fields.length))
+        return [mine, theirs].some(bytes => textOf(bytes) === undefined) ? {} : {both: changedOf(base, mine, theirs)};
+    const parts = divided([base, mine, theirs]);
+    if (!parts)
         return {};
-    const [former, own, other] = named, [a, b, c] = outlines;
+    const {named: [former, own, other], outlines: [a, b, c], outlineOf, separator} = parts;
     const shared = [...former, ...own].find(([name]) => [own, other].every(side => side.get(name)?.text !== former.get(name)?.text));
     if (shared)
         return {field: shared[1].name};
     const fields = fieldsOfBoth(former, own, other);
     if (!fields)
         return {};
-    const both = changedOf(a.head, b.head, c.head) + fields.map(({space, text}) => space + text).join(isJson ? ',' : '\n')
+    const both = changedOf(a.head, b.head, c.head) + fields.map(({space, text}) => space + text).join(separator)
         + changedOf(a.tail, b.tail, c.tail);
     // A new neighbour can change what a line means, as the heading of a section does.
     const found = outlineOf(both)?.fields ?? [];

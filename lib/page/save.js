@@ -150,7 +150,7 @@ function baseOf(key, value) {
     const {opened, pasted} = editor;
     if (key !== editor.key)
         return UNREAD;
-    return opened && pasted && value !== undefined && unsaved() && !includesEdits(opened.value, value, editor.value)
+    return opened && pasted && value !== undefined && unsaved() && !includesChange(opened.value, value, editor.value)
         ? opened : {...editor};
 }
 
