@@ -30,23 +30,25 @@ int read_status(struct ctl *c, const char *path, struct api_status *s)
 int ctl_check_newcomer(struct ctl *c, struct client *cluster, struct err *err)
 {
     struct api_status status;
-    struct api_node leader;
-    char path[sizeof("/members//node") + LIMIT_NAME_BYTES];
     int code = client_status(cluster, "/status", CLIENT_LEADER, &c->reply, &status, err);
     if (code != 0 || status.format == STATE_FORMAT_LATEST)
         return code;
-    if (!status.leader[0])
-        return err_set(err, ERR_NO_LEADER, "no leader is known (%s)", c->reply.endpoint);
-    snprintf(path, sizeof(path), "/members/%s/node", status.leader);
-    code = client_read(cluster, path, &c->reply, err);
-    code = code ? code : api_node_decode(ctl_body(c), &leader, err);
-    if (code != 0 || leader.setup.time_ms != 0)
-        return code;
-    return err_set(err, ERR_UPGRADE_PENDING,
-                   "an empty cluster needs data format 7 to become a standby or a shard, and its "
-                   "leader %s runs an earlier release; install this one on its members, and run "
-                   "'raftkv-ctl upgrade' with its endpoints",
-                   status.leader);
+    for (uint32_t i = 0; code == 0 && i < status.member_count; i++) {
+        const struct api_member *m = &status.members[i];
+        struct api_node node;
+        char id[HEX64_BYTES], path[sizeof("/members//node") + HEX64_BYTES];
+        snprintf(path, sizeof(path), "/members/%s/node", hex64(m->id, id));
+        code = client_read(cluster, path, &c->reply, err);
+        code = code ? code : api_node_decode(ctl_body(c), &node, err);
+        if (code == 0 && node.setup.time_ms == 0)
+            code =
+                err_set(err, ERR_UPGRADE_PENDING,
+                        "a cluster must be empty and needs data format 7 to become a standby or a "
+                        "shard, but its member %s runs an earlier release; start a new cluster "
+                        "with this release",
+                        m->name);
+    }
+    return code;
 }
 
 /* ---- status ---- */

@@ -170,7 +170,7 @@ void mirror_add_role(struct ctl *c, struct table *t);
 
 /* ---- cluster.c ---- */
 
-/* Fails if a leader of 0.5.0 would let its empty cluster join another, which later leaders refuse (join_judge). */
+/* Fails if the cluster has a member of 0.5.0, which as its leader would let it join another without join_judge. */
 int ctl_check_newcomer(struct ctl *c, struct client *cluster, struct err *err);
 /* Sorts the members by name and prints the table of `status` and `member list`. */
 void print_members(struct api_status *s);

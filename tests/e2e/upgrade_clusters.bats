@@ -54,18 +54,18 @@ mirror_switches() {
     members_agree
 }
 
-@test "an empty cluster that 0.5.0 leads becomes neither a standby nor a shard" {
+@test "an empty cluster with a member of 0.5.0 becomes neither a standby nor a shard" {
     local join
     build_release "$LAST_RELEASE"
     start_site a 1
     NODE_PROGRAM=$old_node start_site b 2
     wait_ready a1 b1 b2
     upgrade_node b1
-    await at b leader transfer b2
+    await at b leader transfer b1
     for join in 'mirror start' 'shard move --start m'; do
         # shellcheck disable=SC2086 # several words
         run -4 at a $join --to "$(url_of b1)"
-        assert_output --partial 'needs data format 7'
+        assert_output --partial 'its member b2 runs an earlier release'
         assert_equal "$(ask a1 /shards | field .revision) $(ask b2 /mirror | field .role)" '0 none'
     done
 }
