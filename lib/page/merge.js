@@ -1,10 +1,11 @@
 /* Merges two changes of one value. */
 
+const NAME_BYTES = 200; // Dots beyond these divide no name, which bounds the work for each.
+
 /**
  * @typedef {{name: string, space: string, text: string}} Field
  *     A field of the top level, with all that is nested in it. `space` is the white space before it.
- * @typedef {{head: string, fields: Field[], tail: string}} Outline
- *     A value, whose fields have one character between them.
+ * @typedef {{head: string, fields: Field[], separator: string, tail: string}} Outline a value in its parts
  */
 
 /** @param {string} bytes @returns {Outline | undefined} nothing unless they are an object of JSON */
@@ -21,7 +22,7 @@ function jsonOutline(bytes) {
         fields.push({name: utf8(JSON.parse(textOf(jsonTokens(text)[0]) || '')), space: member.slice(0, -text.length), text});
         from = start + index + 1;
     }
-    return {head: bytes.slice(0, start), fields, tail: bytes.slice(end)};
+    return {head: bytes.slice(0, start), fields, separator: ',', tail: bytes.slice(end)};
 }
 
 /** Finds the name in a line such as `name: value` or `export name=value`. */
@@ -40,30 +41,24 @@ function isClosed(text) {
 /** Divides settings such as those of YAML, an INI file or a shell. A section is one field, and what precedes the first field has no name.
  * @param {string} bytes @returns {Outline | undefined} nothing if any line may be something else */
 function lineOutline(bytes) {
-    const head = /^(?:\xef\xbb\xbf)?(?:---\r?\n)?/.exec(bytes)?.[0] ?? '', tail = bytes.endsWith('\n') ? '\n' : '';
+    const head = /^(?:\xef\xbb\xbf)?(?:---\r?\n)?/.exec(bytes)?.[0] ?? '';
+    const separator = lineEndOf(bytes), tail = bytes.endsWith(separator) ? separator : '';
     const fields = /** @type {Field[]} */ ([]);
-    for (const line of bytes.slice(head.length, bytes.length - tail.length).split('\n')) {
+    for (const line of bytes.slice(head.length, bytes.length - tail.length).split(separator)) {
         const section = SECTION.exec(line)?.[0], name = section ?? SETTING.exec(line)?.[1], last = lastOf(fields);
         if (!name && (!CONTINUATION.test(line) || SECTION.test(line.trimStart())))
             return undefined;
         if (!last || section || (name && !last.name.startsWith('[')))
             fields.push({name: name ?? '', space: '', text: line});
         else
-            last.text += `\n${line}`;
+            last.text += separator + line;
     }
-    return fields.every(({text}) => isClosed(text)) ? {head, fields, tail} : undefined;
+    return fields.every(({text}) => isClosed(text)) ? {head, fields, separator, tail} : undefined;
 }
 
-/** Divides a value and two changes of it in the same way. Names of text are compared without case, as some programs do.
- * Returns nothing if one of them is binary, has no fields, or repeats a name.
- * @param {string[]} values */
-function divided(values) {
-    const isJson = !values.every(jsonFlaw), outlineOf = isJson ? jsonOutline : lineOutline;
-    const outlines = values.flatMap(bytes => textOf(bytes) !== undefined && outlineOf(bytes) || []);
-    const named = outlines.map(({fields}) => new Map(fields.map(field => [isJson ? field.name : field.name.toLowerCase(), field])));
-    return outlines.length === values.length && named.every((fields, i) => fields.size === outlines[i].fields.length)
-        ? {outlines, named, outlineOf, separator: isJson ? ',' : '\n'} : undefined;
-}
+/** Returns the name of a line's field without what some programs ignore: case, quotes, brackets and spaces.
+ * @param {string} name */
+const plainName = name => name.toLowerCase().replace(/[\s"'[\]]/g, '');
 
 /** Returns the one of two parts that differs from the base. @template T @param {T} base @param {T} mine @param {T} theirs */
 const changedOf = (base, mine, theirs) => mine === base ? theirs : mine;
@@ -99,33 +94,42 @@ function fieldsOfBoth(base, mine, theirs) {
     }));
 }
 
-/** Returns whether my value has each field that they have changed as they left it.
- * @param {string} base @param {string} mine @param {string} theirs */
-function includesChange(base, mine, theirs) {
-    if (theirs === base || theirs === mine)
-        return true;
-    const [former, own, other] = divided([base, mine, theirs])?.named ?? [];
-    return Boolean(former && additionsOf(former, other))
-        && [...former.keys(), ...other.keys()].every(name => [former, own].some(side => side.get(name)?.text === other.get(name)?.text));
+/** Returns a field that both authors have changed, added or deleted. A name with dots, such as `[a.b]`, is also part of `a`.
+ * @param {Map<string, Field>} base @param {Map<string, Field>} mine @param {Map<string, Field>} theirs */
+function sharedField(base, mine, theirs) {
+    const changes = [mine, theirs].map(own =>
+        new Map([...base, ...own].filter(([name]) => own.get(name)?.text !== base.get(name)?.text)));
+    for (const [i, own] of changes.entries()) {
+        for (const name of own.keys()) {
+            const ends = [...name.slice(0, NAME_BYTES).matchAll(/\./g)].map(dot => dot.index);
+            const outer = [name, ...ends.map(end => name.slice(0, end))].find(prefix => changes[1 - i].has(prefix));
+            if (outer !== undefined)
+                return changes[1 - i].get(outer);
+        }
+    }
+    return undefined;
 }
 
 /** Returns a value with the changes of both, or else a field that both have changed, if there is one. Each field comes whole from
- * one author, because nothing identifies the records and items within it.
+ * one author, because nothing identifies the records and items within it. Binary values, and values that repeat a name, are not merged.
  * @param {string} base @param {string} mine @param {string} theirs @returns {{both?: string, field?: string}} */
 function merged(base, mine, theirs) {
-    if (mine === base || theirs === base || mine === theirs)
-        return [mine, theirs].some(bytes => textOf(bytes) === undefined) ? {} : {both: changedOf(base, mine, theirs)};
-    const parts = divided([base, mine, theirs]);
-    if (!parts)
+    if ([base, mine, theirs].some(bytes => textOf(bytes) === undefined))
         return {};
-    const {named: [former, own, other], outlines: [a, b, c], outlineOf, separator} = parts;
-    const shared = [...former, ...own].find(([name]) => [own, other].every(side => side.get(name)?.text !== former.get(name)?.text));
+    if (mine === base || theirs === base || mine === theirs)
+        return {both: changedOf(base, mine, theirs)};
+    const values = [base, mine, theirs], isJson = !values.every(jsonFlaw), outlineOf = isJson ? jsonOutline : lineOutline;
+    const outlines = values.flatMap(bytes => outlineOf(bytes) ?? []), [a, b, c] = outlines;
+    const named = outlines.map(({fields}) => new Map(fields.map(field => [isJson ? field.name : plainName(field.name), field])));
+    if (!c || outlines.some(({fields, separator}, i) => separator !== a.separator || named[i].size < fields.length))
+        return {};
+    const [former, own, other] = named, shared = sharedField(former, own, other);
     if (shared)
-        return {field: shared[1].name};
+        return {field: shared.name};
     const fields = fieldsOfBoth(former, own, other);
     if (!fields)
         return {};
-    const both = changedOf(a.head, b.head, c.head) + fields.map(({space, text}) => space + text).join(separator)
+    const both = changedOf(a.head, b.head, c.head) + fields.map(({space, text}) => space + text).join(a.separator)
         + changedOf(a.tail, b.tail, c.tail);
     // A new neighbour can change what a line means, as the heading of a section does.
     const found = outlineOf(both)?.fields ?? [];

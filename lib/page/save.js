@@ -143,15 +143,14 @@ async function changeKey(key, value, base) {
     return now ? conflict(saving, now) : 'There is no such key.';
 }
 
-/** Returns the state of the key that a value was made from. Pasted or uploaded text may be a copy from before the changes
- * that the editor has followed, unless it contains them.
+/** Returns the state of the key that a value was made from. Pasted or uploaded text may be a copy from before any of the changes
+ * that the editor has followed.
  * @param {string} key @param {string | undefined} value @returns {Reading} */
 function baseOf(key, value) {
     const {opened, pasted} = editor;
     if (key !== editor.key)
         return UNREAD;
-    return opened && pasted && value !== undefined && unsaved() && !includesChange(opened.value, value, editor.value)
-        ? opened : {...editor};
+    return opened && pasted && value !== undefined && unsaved() ? opened : {...editor};
 }
 
 /** Returns false if the value is meant to be JSON but is not, and the user would rather correct it. A value whose

@@ -31,6 +31,7 @@ test('changes of different fields are merged', () => expect('both', [
     ['a=1\nb=2', 'a=1\nb=4', 'a=1\nb=2\nc=5\n', 'a=1\nb=4\nc=5\n'],
     ['a=\r\nb=\r\n', 'x=\r\na=\r\nb=\r\n', 'a=\r\n', 'x=\r\na=\r\n'],
     ['---\na: [\n  1,\n]\nb: "(" # it\'s\n', '---\na: []\nb: "(" # it\'s\n', '---\na: [\n  1,\n]\nb: 2\n', '---\na: []\nb: 2\n'],
+    ['a=\r\nb=\r\n', 'a=\r\nb=', 'a=\r\nb=\r\nc=\r\n', 'a=\r\nb=\r\nc='],
     ['# x\na:\n- 1\nb: 1\n', '# y\na:\n- 1\nb: 2\n', '# x\na:\n- 1\n- 2\nb: 1\n', '# y\na:\n- 1\n- 2\nb: 2\n'],
     ['{"a": {"x": 1}, "b": {"x": 1}}', '{"a": {"x": 2}, "b": {"x": 1}}', '{"a": {"x": 1}, "b": {"x": 3}}', '{"a": {"x": 2}, "b": {"x": 3}}'],
     ['{"a":"},\\"","A":[1,{}]}', '{"a":1.0e3,"A":[1,{}]}', '{"a":"},\\"","A":[]}\n', '{"a":1.0e3,"A":[]}\n'],
@@ -70,24 +71,12 @@ test('two changes, additions or deletions of one field are a conflict on that fi
     ['{"a": 1, "b": 2}', '{"\\u0070": [], "a": 1, "b": 2}', '{"a": 1, "b": 2, "p": []}', 'p'],
     ['{"a": 1, "d": {}}', '{"d": {}}', '{"d": {"a": 1}}', 'a'],
     ['admins=ann,bob\nguests=cy\n', 'admins=bob\nguests=cy\n', 'admins=bob\nguests=cy,ann\n', 'admins'],
+    ['[[s]]\na=1\n[t]\n', '[[s]]\na=2\n[t]\n', '[[s]]\na=1\n[t]\n[ "s".tls ]\n', '[[s]]'],
     ['[s]\na=1\nb=1\n', '[s]\na=2\nb=1\n', '[s]\na=1\nb=2\n', '[s]'],
     ['\xef\xbb\xbfa: 1\nb: 2\n', '\xef\xbb\xbf"p": 1\na: 1\nb: 2\n', '\xef\xbb\xbfa: 1\nb: 2\np: 2\n', 'p'],
     ['a: 1\n', '.p q: 1\na: 1\n', 'a: 1\n.p q: 2\n', '.p q'],
     ['a=1\nb=2\n', 'declare -x p=1\na=1\nb=2\n', 'a=1\nb=2\nexport p=2\n', 'p'],
 ]));
-
-test('a pasted text includes a change only if it has the changed fields as they were left', () => {
-    for (const [base, mine, theirs, expected] of [
-        ['a=1\nb=1\n', 'c=1\nb=2\n', 'a=1\nb=2\n', true],
-        ['any text', 'another', 'any text', true],
-        ['a=1\nb=1\n', 'b=1\na=1\n', 'b=1\n', false],
-        ['a=1\nb=1\n', 'a=2\nb=1\n', 'b=1\na=1\n', false],
-        ['a=1\n', 'a=2\n', 'a=1\nb=1\n', false],
-        ['m\na\nb\n', 'a\nb\nm\n', 'a\nb\n', false],
-        [json([{a: true}, {b: true}]), json([{b: false}, {a: true}]), json([{a: false}, {b: true}]), false],
-    ])
-        assert.equal(globalThis.includesChange(base, mine, theirs), expected, JSON.stringify({base, mine, theirs}));
-});
 
 test('a value that has one author is reproduced', () => expect('both', [['[1]', '[2]', '[1]', '[2]'], ['a\na', 'b', 'b', 'b']]));
 

@@ -97,10 +97,14 @@ def older_copies(folder: Path) -> None:
         press("Merge")
         assert write("e/copied") == b"a: 1\nb: 4\n"
         open_view("keys")
-    open_followed("e/copied", b"a: 0\nb: 2\n")  # A copy that has their change needs no question.
+    open_followed("e/copied", b"a: 0\nb: 2\n")  # The copy is from between two changes that cancel each other.
     change("e/copied", b"a: 0\nb: 3\n")
+    change("e/copied", b"a: 0\nb: 2\n")
     paste("a: 1\nb: 3\n")
-    assert write("e/copied") == b"a: 1\nb: 3\n"
+    press("Write")
+    sees("#outcome", "^Conflict, not written")
+    press("Write anyway")
+    sees("#outcome", "^Written")
 
     press("History", "#key-actions")  # Their change comes while another view is shown.
     until(lambda: shown("#history-view"))
