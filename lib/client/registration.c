@@ -104,7 +104,7 @@ static int claim_key(struct registration *r, uint64_t ttl_ms, struct client *c,
         code = client_put_leased(c, h->key, r->value, (struct client_life){.lease = h->lease},
                                  key.version > 0 ? CONDITION_VERSION : CONDITION_ABSENT,
                                  key.version, reply, err);
-        r->restored = code == 0;
+        r->restored = code == 0 && key.version == 0;
         if (code != ERR_PRECONDITION_FAILED || reply_fence_failed(reply_body(reply)))
             return code;
     }

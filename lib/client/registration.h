@@ -19,7 +19,7 @@ struct registration {
     struct lock_holder hold;
     struct slice value;
     bool written;  /* the key has been ours at some time */
-    bool restored; /* the last round has written the key */
+    bool restored; /* the last round has created the key */
 };
 
 /* The key and the value must outlive the registration. */

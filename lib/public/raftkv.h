@@ -325,8 +325,8 @@ void raftkv_follow_free(raftkv_follow *follow);
 /* ---- registrations ---- */
 
 /* Writes the key with a lease, and keeps it from a background thread. That renews the lease, and
- * writes the key again whenever it is absent, such as after an outage. The first write replaces a
- * key that has a lease, and gives RAFTKV_CONDITION_FAILED for one that has none. A key that someone
+ * writes the key again whenever it is absent, such as after an outage. The first write takes over a
+ * key with the same value and TTL, and gives RAFTKV_CONDITION_FAILED for any other. A key that someone
  * else has overwritten is left alone while it exists. If the first write fails, there is no
  * registration. raftkv_interrupt ends this call. The registration may outlive the handle. */
 int raftkv_register(raftkv *kv, const void *key, size_t key_len, const void *value,
