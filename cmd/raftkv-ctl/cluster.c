@@ -40,7 +40,9 @@ int ctl_check_newcomer(struct ctl *c, struct client *cluster, struct err *err)
         snprintf(path, sizeof(path), "/members/%s/node", hex64(m->id, id));
         code = client_read(cluster, path, &c->reply, err);
         code = code ? code : api_node_decode(ctl_body(c), &node, err);
-        if (code == 0 && node.setup.time_ms == 0)
+        if (code != 0)
+            err_prefix(err, "it needs data format 7, and the release of %s is unknown", m->name);
+        else if (node.setup.time_ms == 0)
             code =
                 err_set(err, ERR_UPGRADE_PENDING,
                         "a cluster must be empty and needs data format 7 to become a standby or a "
