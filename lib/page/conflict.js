@@ -16,7 +16,7 @@ function conflict({key, value, base, edit}, now) {
     actions.force = () => report('outcome', () => changeKey(key, value, readingOf(now, theirs)));
     if (!now)
         return [refusal, force];
-    const {both, field} = base.item && puts ? merged(base.value, value, theirs) : {};
+    const {both, field} = base.item && puts && theirs !== base.value ? merged(base.value, value, theirs) : {};
     actions.downloadTheirs = () => download(key, theirs);
     actions.merge = () => {
         fillEditor(key, both || '');
@@ -26,7 +26,7 @@ function conflict({key, value, base, edit}, now) {
     };
     /** @param {string} title @param {string} before @param {string | undefined} after */
     const change = (title, before, after) => el('div', {}, el('h3', {}, title), (textOf(before) === undefined ? previewDiff : drawDiff)(before, after));
-    return [refusal,
+    return [refusal, editor.opened && editor.pasted && puts && 'Pasted text may be an older copy. ',
         base.item && puts && (both !== undefined ? 'The changes concern different fields.'
             : el('span', {}, 'The changes cannot be merged', field && [', because both concern the field ', literal(field)], '.')),
         el('div', {class: 'row'}, both !== undefined && button('Merge', 'merge', '', 'primary'), force,
