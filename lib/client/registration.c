@@ -72,6 +72,10 @@ static int check_takeover(const struct registration *r, const struct present_key
         return err_set(err, ERR_PRECONDITION_FAILED,
                        "the key exists and is permanent, and a registration would destroy it; "
                        "choose another key, or delete this one first");
+    if (r->value.len == 0)
+        return err_set(err, ERR_PRECONDITION_FAILED,
+                       "the key exists, and an empty value cannot tell a previous run from a lock; "
+                       "wait until it expires or delete it, and register a value to avoid that");
     if (key->has_our_value) {
         struct reply_leases page;
         const int code = client_leases(c, key->lease, nullptr, reply, &page, err);

@@ -6,7 +6,7 @@
  * told even after a write with an unknown outcome, and so that revoking it cannot delete the key of another
  * writer. Such a key is replaced only if it has our value and our TTL, as that of the program's previous run has, because
  * any other key would be lost when the registration ends. Only the first write does that, so that two registrations
- * of one key do not alternate.
+ * of one key do not alternate. An empty value replaces nothing, because the locks of etcd have that value.
  */
 #ifndef RAFTKV_CLIENT_REGISTRATION_H
 #define RAFTKV_CLIENT_REGISTRATION_H

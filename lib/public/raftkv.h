@@ -326,8 +326,8 @@ void raftkv_follow_free(raftkv_follow *follow);
 
 /* Writes the key with a lease, and keeps it from a background thread. That renews the lease, and
  * writes the key again whenever it is absent, such as after an outage. The first write takes over a
- * key with the same value and TTL, and gives RAFTKV_CONDITION_FAILED for any other. A key that someone
- * else has overwritten is left alone while it exists. If the first write fails, there is no
+ * key with the same nonempty value and the same TTL, and gives RAFTKV_CONDITION_FAILED for any other. A key that
+ * someone else has overwritten is left alone while it exists. If the first write fails, there is no
  * registration. raftkv_interrupt ends this call. The registration may outlive the handle. */
 int raftkv_register(raftkv *kv, const void *key, size_t key_len, const void *value,
                     size_t value_len, uint64_t ttl_ms, raftkv_registration **registration);

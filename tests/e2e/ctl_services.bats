@@ -171,6 +171,12 @@ spares_other_keys() { # DATA_FORMAT
     value_is k theirs
     run -3 ctl lock held --value v -- raftkv-ctl put --ttl 1h held v -- touch ran
     assert_output --partial 'another TTL, and may be a lock'
+    ctl put --ttl 1h empty ''
+    run -3 ctl put --ttl 1h empty '' -- touch ran
+    assert_output --partial 'an empty value'
+    ctl get empty
+    ctl delete empty
+    ctl put --ttl 1h empty '' -- true
     ctl put --ttl 1h k v
     run -0 ctl put --ttl 1h k v -- raftkv-ctl get k
     assert_output v
