@@ -8,10 +8,11 @@ fail() { # TEXT [FILE]
     exit 1
 }
 
-await() { # COMMAND...: until it succeeds
-    local deadline=$((SECONDS + 30))
+await_seconds=30
+await() { # COMMAND...: until it succeeds, for at most $await_seconds
+    local deadline=$((SECONDS + await_seconds))
     until "$@" >"$dir/answer" 2>&1; do
-        ((SECONDS < deadline)) || fail "this did not succeed within 30 seconds: $*" "$dir/answer"
+        ((SECONDS < deadline)) || fail "this did not succeed within $await_seconds seconds: $*" "$dir/answer"
         sleep 0.05
     done
 }

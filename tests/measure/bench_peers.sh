@@ -213,9 +213,9 @@ all_flushed() {
 }
 
 # Both clusters are filled once, and each is idle while the other is measured. RaftKV is measured for three times as long as
-# usual, because it flushes a large store less often.
+# usual, because it flushes a large store less often. Such a flush is paced, and rewrites most pages of the store.
 run_large() {
-    local load_options=(--large) keys=$large_keys raftkv_url raftkv_pids
+    local load_options=(--large) keys=$large_keys await_seconds=300 raftkv_url raftkv_pids
     start_nodes 3
     bench_load raftkv batch 2 0 >"$dir/answer"
     await keys_flushed
