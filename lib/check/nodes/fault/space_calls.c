@@ -145,6 +145,8 @@ static void connect_clusters(void)
                           : one_in(&chance, 2) ? "shard move --force --start=e"
                                                : "shard move --force --start=g";
     ctl_insist(0, cluster_urls(second), "health");
+    if (world.plan.format < STATE_FORMAT_7) /* only then can it join another cluster */
+        ctl_insist(0, cluster_urls(second), "upgrade");
     ctl_insist(0, cluster_urls(first), "%s --to %s", command, cluster_urls(second));
     second->in_store = !world.plan.mirrors;
 }
