@@ -23,7 +23,7 @@
 #include "lib/check/nodes/fault/space_internal.h"
 #include "lib/check/sim/subprocess.h"
 
-enum { JOBS_MAX = 256, DESCRIPTORS = 1000, SET_UP_FAILED = 70 };
+enum { JOBS_MAX = 256, DESCRIPTORS = 2000, SET_UP_FAILED = 70 };
 /* A run that takes more CPU time is in an endless loop. */
 #ifdef __SANITIZE_ADDRESS__
 enum { CPU_S = 300 };

@@ -9,8 +9,9 @@
 #include "lib/check/os/interpose.h"
 #include "lib/check/os/os.h"
 
-/* Real descriptors are below this number, and simulated ones begin with it. */
-enum { OS_FIRST_FD = 1000 };
+/* Real descriptors are below this number, and simulated ones begin with it. A dead process keeps
+ * about 17 real ones, so this bounds the number of starts in a run. */
+enum { OS_FIRST_FD = 2000 };
 enum { OS_LINE_BYTES = 4200 };
 
 struct os_thread {
