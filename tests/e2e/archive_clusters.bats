@@ -114,6 +114,58 @@ resume_original() {
     assert_output --partial '1 keys'
 }
 
+# Restarts a node without its term history, and so with a new empty entry, which has no time.
+restart_without_nonces() { # NODE
+    stop_node "$1"
+    rm "$(data_dir_of "$1")/raft.terms"
+    restart_node "$1"
+    wait_ready
+}
+
+@test "a leader that lacks the nonce of a line's last entry continues the line after a replay" {
+    start_cluster 1
+    use_archive
+    start_archiver
+    ctl put old 1
+    stop_archiver
+    restart_without_nonces node1
+    start_archiver
+    stop_archiver
+    restart_without_nonces node1
+    ctl put between 2
+    ctl put new 3
+    start_archiver
+    await_event 'line replayed'
+    stop_archiver
+    archive_is '.lines | length == 1'
+    assert_equal "$(raftkv-ctl archive log | cut -f 5 | xargs)" 'old between new'
+    ctl backup expected.db
+    same_as_archived expected.db
+}
+
+@test "a replay tells a log that only ends like a line from that line's own" {
+    local value
+    start_cluster 1
+    use_archive
+    ctl put key first
+    stop_node node1
+    cp -a "$(data_dir_of node1)" earlier
+    for value in archived other; do
+        rm -r "$(data_dir_of node1)"
+        cp -a earlier "$(data_dir_of node1)"
+        restart_node node1
+        ctl put key "$value"
+        restart_without_nonces node1
+        [ "$value" = archived ] || restart_without_nonces node1
+        start_archiver
+        [ "$value" = archived ] || await_event 'line not continued.*does not lead to'
+        await_event 'base archived'
+        stop_archiver
+        stop_node node1
+    done
+    archive_is '.lines | length == 2'
+}
+
 @test "two clusters that have written one line leave it, and report the loss" {
     fork_cluster --interval 10ms
     resume_original

@@ -4,6 +4,7 @@
  *   stored_settings.c   keeps the archive's settings
  *   uploader.c          a thread for each cluster, which copies its log
  *   uploader_line.c     chooses the line for that log
+ *   uploader_proof.c    shows by a replay that the log continues a line
  *   checker.c           one thread for all clusters, which lists their objects and reads them back
  *   base_taker.c        one thread for all clusters, which takes and verifies bases
  *   expiry.c            applies the retention, on that thread
@@ -171,6 +172,9 @@ void *checker_main(void *archiver);
 
 /* ---- base_taker.c, expiry.c ---- */
 
+/* Fetches a backup of the uploader's cluster, which a majority of its members has confirmed. */
+int base_taker_fetch(struct uploader *f, const struct archive *archive, const char *path,
+                     struct backup_facts *facts, struct err *err);
 void *base_taker_main(void *archiver);
 /* Writes the retention border again, and deletes what has expired if the last base is verified. Unless that base `is_proved` to be readable,
  * it is read first. Failures are logged. */

@@ -78,8 +78,8 @@ static bool stops_fetch(void *fetch)
     return stops->stop(stops->self);
 }
 
-static int fetch_backup(struct uploader *f, const struct archive *archive, const char *path,
-                        struct backup_facts *facts, struct err *err)
+int base_taker_fetch(struct uploader *f, const struct archive *archive, const char *path,
+                     struct backup_facts *facts, struct err *err)
 {
     archiver_lock(f->archiver);
     char *endpoints = mem_strdup(f->endpoints);
@@ -166,7 +166,7 @@ static int upload(struct attempt *t, struct err *err)
     struct backup_facts facts = {};
     struct workspace w;
     int code = workspace_open(&w, archive->options.temp_dir, err);
-    code = code ? code : fetch_backup(t->uploader, archive, w.state, &facts, err);
+    code = code ? code : base_taker_fetch(t->uploader, archive, w.state, &facts, err);
     t->base = base_new(archive, t->view.number, &facts);
     t->manifest = base_manifest_of(&facts);
     code = code ? code : await_log(t, err);

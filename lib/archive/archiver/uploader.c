@@ -84,13 +84,23 @@ int uploader_request(struct copier *c, raft_index after, bool holds, struct log_
     return code;
 }
 
+static bool continues(const struct copier *c, const struct log_page *page,
+                      struct log_position after)
+{
+    const enum log_relation relation = log_positions_relate(page->after, after);
+    if (relation != LOG_UNPROVED)
+        return relation == LOG_PROVED;
+    return log_positions_relate(log_page_term(page, c->proved_term.index), c->proved_term) ==
+           LOG_PROVED;
+}
+
 int uploader_read_page(struct copier *c, struct log_position after, struct log_page *page,
                        struct err *err)
 {
     const int code = uploader_request(c, after.index, true, page, err);
     if (code != 0 && c->cluster_failed)
         return code;
-    if (code != 0 || log_positions_relate(page->after, after) != LOG_PROVED)
+    if (code != 0 || !continues(c, page, after))
         return err_set(err, LINE_LOST, "the cluster's log does not continue entry %" PRIu64,
                        after.index);
     return 0;

@@ -21,6 +21,8 @@ struct copier {
 
     uint64_t line;
     struct log_position archived;
+    /* The first entry of a term whose leader's log continues the line according to a replay, or zeros. */
+    struct log_position proved_term;
     struct object term;     /* as in struct uploader */
     uint64_t idle_until_us; /* no empty object is needed before this time */
     uint64_t copied_us;     /* when the last copy ended, with or without an object */
@@ -49,5 +51,12 @@ int uploader_claim_line(struct copier *c, struct log_position first, struct err 
 int uploader_compare_line(struct copier *c, struct err *err);
 /* Precedes each upload, which ends at `end`. Calls uploader_compare_line if there is a reason, and ignores its failure. */
 int uploader_require_line(struct copier *c, struct log_position end, struct err *err);
+
+/* ---- uploader_proof.c ---- */
+
+/* Replays a line that ends at `end`, and sets `proved_term` to `term` if the cluster's log continues it. `term` is the first entry
+ * of the leader's term. Returns LINE_LOST if the line leads to another state, or cannot be replayed. */
+int uploader_prove_line(struct copier *c, const struct line *l, struct log_position end,
+                        struct log_position term, struct err *err);
 
 #endif

@@ -236,9 +236,12 @@ static int examine(struct copier *c, const struct inventory *v, const struct log
     } else if (relation == LOG_PROVED) {
         x->standing = CONTINUED;
     } else {
+        code = uploader_prove_line(c, x->line, x->end, log_page_term(log_end, UINT64_MAX), err);
+        x->standing = code == 0 ? CONTINUED : FOREIGN;
         err_set(&x->why, 0,
                 "nothing shows that the cluster's log up to entry %" PRIu64 " is that of line %s",
                 x->end.index, x->line->name);
+        return code == LINE_LOST ? 0 : code;
     }
     return 0;
 }
@@ -366,6 +369,7 @@ int uploader_resolve(struct copier *c, struct err *err)
 {
     struct inventory v = {};
     struct candidate best = {};
+    c->proved_term = (struct log_position){};
     int code = uploader_request(c, 0, false, &(struct log_page){}, err);
     code = code ? code : stored_settings_require(c->archiver, &c->archive, err);
     code = code ? code
