@@ -33,17 +33,31 @@ struct archive_settings settings_listed(const struct inventory *v)
     return s;
 }
 
+/* An object counts as unreadable only beside others that can be read, and only a listing of the whole archive shows any. */
+static int read_record(struct archive *a, struct object *record, struct err *err)
+{
+    struct inventory all = {};
+    struct buf contents;
+    int code = archive_read(a, record, &contents, err);
+    buf_release(&contents);
+    if ((code == ERR_IO || code == ERR_UNREACHABLE) &&
+        inventory_read(&all, a, nullptr, &(struct err){}) == 0) {
+        code = archive_read(a, record, &contents, err);
+        buf_release(&contents);
+    }
+    inventory_release(&all);
+    return code;
+}
+
 static int read_records(struct archive *a, struct inventory *v, struct archive_settings *out,
                         struct err *err)
 {
-    struct buf contents;
     int code = archive_list(a, SETTINGS_FOLDER, inventory_add, v, err);
     inventory_finish(v);
     *out = settings_listed(v);
     if (code != 0 || out->number == 0)
         return code;
-    code = archive_read(a, valid_record(v), &contents, err);
-    buf_release(&contents);
+    code = read_record(a, valid_record(v), err);
     out->damaged = code == ERR_CORRUPT;
     return out->damaged ? 0 : code;
 }
