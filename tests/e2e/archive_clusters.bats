@@ -122,7 +122,8 @@ restart_without_nonces() { # NODE
     wait_ready
 }
 
-@test "a leader that lacks the nonce of a line's last entry continues the line after a replay" {
+# Leaves a line whose last entry has no time, and a leader that lacks its nonce.
+archive_until_nonce_is_lost() {
     start_cluster 1
     use_archive
     start_archiver
@@ -132,6 +133,17 @@ restart_without_nonces() { # NODE
     start_archiver
     stop_archiver
     restart_without_nonces node1
+}
+
+launch_archiver_unable_to_read() { # FILE ERROR
+    archiver_log=archiver.failing.log
+    TMPDIR=$PWD in_background "$archiver_log" strace -D -f -o /dev/null -P "$PWD/$1" -e trace=read -e "inject=read:error=$2" \
+        raftkv-ctl --endpoints "$(endpoints)" archive run --interval 50ms --base-interval 366d
+    archiver=$job
+}
+
+@test "a leader that lacks the nonce of a line's last entry continues the line after a replay" {
+    archive_until_nonce_is_lost
     ctl put between 2
     ctl put new 3
     start_archiver
@@ -141,6 +153,24 @@ restart_without_nonces() { # NODE
     assert_equal "$(raftkv-ctl archive log | cut -f 5 | xargs)" 'old between new'
     ctl backup expected.db
     same_as_archived expected.db
+}
+
+@test "a line that cannot be replayed, because its base is refused, gives way to a new one" {
+    archive_until_nonce_is_lost
+    launch_archiver_unable_to_read archive/*/1/part-* EACCES
+    await_event 'line not continued.*Permission denied'
+    await_bases 2
+    await_version "$(ctl put new 2)"
+}
+
+@test "an archiver that cannot read the archive's settings at its start replaces them" {
+    start_cluster 1
+    use_archive
+    start_archiver
+    stop_archiver
+    launch_archiver_unable_to_read archive/settings/* EIO
+    await_version "$(ctl put new 1)"
+    compgen -G 'archive/settings/settings-*02-*'
 }
 
 @test "a replay tells a log that only ends like a line from that line's own" {
@@ -154,6 +184,7 @@ restart_without_nonces() { # NODE
         rm -r "$(data_dir_of node1)"
         cp -a earlier "$(data_dir_of node1)"
         restart_node node1
+        wait_ready
         ctl put key "$value"
         restart_without_nonces node1
         [ "$value" = archived ] || restart_without_nonces node1

@@ -285,6 +285,7 @@ int archiver_run(const struct archiver_options *options, struct err *err)
     pthread_condattr_t monotonic;
     pthread_mutex_init(&a.mutex, nullptr);
     pthread_mutex_init(&a.settings_mutex, nullptr);
+    pthread_mutex_init(&a.proof_mutex, nullptr);
     pthread_condattr_init(&monotonic);
     pthread_condattr_setclock(&monotonic, CLOCK_MONOTONIC);
     pthread_cond_init(&a.changed, &monotonic);
@@ -296,6 +297,7 @@ int archiver_run(const struct archiver_options *options, struct err *err)
     client_free(d.endpoints);
     client_reply_release(&d.reply);
     pthread_cond_destroy(&a.changed);
+    pthread_mutex_destroy(&a.proof_mutex);
     pthread_mutex_destroy(&a.settings_mutex);
     pthread_mutex_destroy(&a.mutex);
     return code;

@@ -23,10 +23,11 @@ struct copier {
     struct log_position archived;
     /* The first entry of a term whose leader's log continues the line according to a replay, or zeros. */
     struct log_position proved_term;
-    struct object term;     /* as in struct uploader */
-    uint64_t idle_until_us; /* no empty object is needed before this time */
-    uint64_t copied_us;     /* when the last copy ended, with or without an object */
-    bool was_idle;          /* the last copy has found no new entries */
+    unsigned failed_replays; /* since a line was last entered */
+    struct object term;      /* as in struct uploader */
+    uint64_t idle_until_us;  /* no empty object is needed before this time */
+    uint64_t copied_us;      /* when the last copy ended, with or without an object */
+    bool was_idle;           /* the last copy has found no new entries */
     /* The time at which a listing that precedes an upload is given up; 0 at other times. */
     _Atomic uint64_t listing_until_us;
     bool is_first_line;

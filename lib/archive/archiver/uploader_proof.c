@@ -5,6 +5,8 @@
 #include "lib/archive/archiver/uploader_internal.h"
 #include "lib/archive/rebuild.h"
 
+enum { REPLAYS_MAX = 3 };
+
 /* The cluster's log as the source of a replay. */
 struct log_source {
     struct copier *copier;
@@ -39,16 +41,17 @@ static int next_entry(void *source, raft_index index, struct entry **out, struct
     return code == LINE_LOST ? (err->code = ERR_AGAIN) : code;
 }
 
-/* A failure says nothing about the line, so it counts as the cluster's. */
 static int fetch_facts(struct copier *c, struct backup_facts *facts, struct err *err)
 {
     struct workspace w;
     int code = workspace_open(&w, c->archive.options.temp_dir, err);
-    code = code ? code : base_taker_fetch(c->uploader, &c->archive, w.state, facts, err);
+    if (code == 0) {
+        code = base_taker_fetch(c->uploader, &c->archive, w.state, facts, err);
+        if (code == 0 && facts->index < c->archived.index)
+            code = err_set(err, ERR_AGAIN, "the cluster's backup is older than the archive");
+        c->cluster_failed = code != 0;
+    }
     workspace_close(&w);
-    if (code == 0 && facts->index < c->archived.index)
-        code = err_set(err, ERR_AGAIN, "the cluster's backup is older than the archive");
-    c->cluster_failed = code != 0;
     return code;
 }
 
@@ -58,6 +61,8 @@ static int replay(struct copier *c, const struct line *l, struct object *base,
 {
     struct log_source s = {c, l->number, .writer.end = c->archived};
     struct rebuild r = {.archive = &c->archive, .line = l};
+    log_info("line replayed", "line=%s why=\"the leader lacks the nonce of its last term\"",
+             l->name);
     int code = rebuild_open(&r, base, err);
     code = code ? code : rebuild_advance(&r, l->last, err);
     code = code ? code
@@ -70,6 +75,18 @@ static int replay(struct copier *c, const struct line *l, struct object *base,
     return code;
 }
 
+/* No entry is archived while a replay is repeated, so a failure that lasts must give way to a new line. */
+static int judge_failure(struct copier *c, int code, struct err *err)
+{
+    const bool is_final =
+        code == ERR_CORRUPT || code == ERR_UNAUTHENTICATED || code == ERR_FORBIDDEN;
+    if (c->cluster_failed || code == ERR_SHUTTING_DOWN ||
+        (!is_final && ++c->failed_replays < REPLAYS_MAX))
+        return code;
+    archiver_log(LOG_WARN, "line not continued", c->uploader, err->text);
+    return LINE_LOST;
+}
+
 int uploader_prove_line(struct copier *c, const struct line *l, struct log_position end,
                         struct log_position term, struct err *err)
 {
@@ -77,21 +94,19 @@ int uploader_prove_line(struct copier *c, const struct line *l, struct log_posit
         l->window_count > 0 ? &l->windows[l->window_count - 1] : nullptr;
     if (l->terms.count == 0 || term.nonce == 0 || !w || w->last != l->last)
         return LINE_LOST;
-    log_info("line replayed", "line=%s why=\"the leader lacks the nonce of its last term\"",
-             l->name);
     const struct log_position archived = c->archived;
     struct backup_facts facts = {};
     c->archived = end;
     c->proved_term = term;
     int code = uploader_request(c, end.index, true, &(struct log_page){}, err); /* for the hold */
+    pthread_mutex_lock(&c->archiver->proof_mutex);
     code = code ? code : fetch_facts(c, &facts, err);
-    code = code ? code : replay(c, l, window_base(w, l->last, UINT64_MAX), &facts, err);
-    if (code == 0)
-        return 0;
-    c->archived = archived;
-    c->proved_term = (struct log_position){};
-    if (c->cluster_failed || (code != ERR_CORRUPT && code != ERR_UNAUTHENTICATED))
-        return code;
-    archiver_log(LOG_WARN, "line not continued", c->uploader, err->text);
-    return LINE_LOST;
+    if (code == 0 && (code = replay(c, l, window_base(w, l->last, UINT64_MAX), &facts, err)) != 0)
+        code = judge_failure(c, code, err);
+    pthread_mutex_unlock(&c->archiver->proof_mutex);
+    if (code != 0) {
+        c->archived = archived;
+        c->proved_term = (struct log_position){};
+    }
+    return code;
 }
