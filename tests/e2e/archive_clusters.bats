@@ -170,6 +170,7 @@ launch_archiver_unable_to_read() { # FILE ERROR
     stop_archiver
     launch_archiver_unable_to_read archive/settings/* EIO
     await_version "$(ctl put new 1)"
+    await_event 'archive settings damaged'
     compgen -G 'archive/settings/settings-*02-*'
 }
 

@@ -88,8 +88,9 @@ struct archiver {
     _Atomic uint64_t stop_us; /* when the archiver was told to stop; 0 until then */
     /* A new line has no base yet, so any other base that is being taken is interrupted. */
     atomic_bool line_lacks_base;
-    pthread_mutex_t settings_mutex,
-        proof_mutex; /* each lets one thread at a time load or store the settings */
+    pthread_mutex_t settings_mutex; /* lets one thread at a time load or store the settings */
+    pthread_mutex_t
+        proof_mutex; /* lets one uploader at a time replay a line, which bounds the temporary files */
 
     pthread_mutex_t mutex;
     pthread_cond_t changed;

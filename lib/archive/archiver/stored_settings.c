@@ -106,6 +106,10 @@ static int store_first(struct archiver *a, struct archive *archive, struct archi
         v.lines[v.line_count - 1].terms.count > 0)
         log_warn("archive settings lost",
                  "what=\"the archive gets a new id, and a retention that keeps what it has\"");
+    if (code == 0 && s->damaged)
+        log_warn(
+            "archive settings damaged",
+            "what=\"the archive gets a retention that keeps what it has, unless one is given\"");
     if (code == 0 && !is_known)
         code = check_key(archive, &v, err);
     if (code == 0) {

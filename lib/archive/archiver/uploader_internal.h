@@ -7,6 +7,13 @@
 
 enum { LINE_LOST = 1 }; /* a result that is no error, and stands for UPLOADER_LINE_LOST */
 
+/* The failures of uploader_prove_line since a line was last entered. */
+struct failed_proofs {
+    uint64_t since_us, due_us; /* the first failure, and the next attempt; 0 if none has failed */
+    struct err why;            /* of the last failure */
+    uint64_t abandoned_line;   /* a line that is not replayed again, or 0 */
+};
+
 struct copier {
     struct uploader *uploader;
     struct archiver *archiver;
@@ -23,11 +30,11 @@ struct copier {
     struct log_position archived;
     /* The first entry of a term whose leader's log continues the line according to a replay, or zeros. */
     struct log_position proved_term;
-    unsigned failed_replays; /* since a line was last entered */
-    struct object term;      /* as in struct uploader */
-    uint64_t idle_until_us;  /* no empty object is needed before this time */
-    uint64_t copied_us;      /* when the last copy ended, with or without an object */
-    bool was_idle;           /* the last copy has found no new entries */
+    struct failed_proofs proofs;
+    struct object term;     /* as in struct uploader */
+    uint64_t idle_until_us; /* no empty object is needed before this time */
+    uint64_t copied_us;     /* when the last copy ended, with or without an object */
+    bool was_idle;          /* the last copy has found no new entries */
     /* The time at which a listing that precedes an upload is given up; 0 at other times. */
     _Atomic uint64_t listing_until_us;
     bool is_first_line;

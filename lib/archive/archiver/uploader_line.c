@@ -49,7 +49,7 @@ static void enter_line(struct copier *c, const struct inventory *v, uint64_t num
     archiver_unlock(c->archiver);
     c->term = c->term.line == number && number != c->line ? c->term : (struct object){};
     c->line = number;
-    c->failed_replays = 0;
+    c->proofs = (struct failed_proofs){};
     c->archived = end;
     c->copied_us = clock_now_us();
 }

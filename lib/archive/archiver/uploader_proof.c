@@ -2,10 +2,13 @@
  * Shows that the cluster's log continues a line where neither a nonce nor a time does. The line and the cluster's later
  * entries are replayed, and must lead to the digest of a backup. The members hold the log meanwhile.
  */
+#include <sys/param.h>
+
 #include "lib/archive/archiver/uploader_internal.h"
 #include "lib/archive/rebuild.h"
+#include "lib/base/clock.h"
 
-enum { REPLAYS_MAX = 3 };
+enum { REPLAY_PAUSE_US_MAX = 60000000 };
 
 /* The cluster's log as the source of a replay. */
 struct log_source {
@@ -75,15 +78,39 @@ static int replay(struct copier *c, const struct line *l, struct object *base,
     return code;
 }
 
-/* No entry is archived while a replay is repeated, so a failure that lasts must give way to a new line. */
-static int judge_failure(struct copier *c, int code, struct err *err)
+/* Each attempt costs the cluster a backup, so the pause grows with the time for which they have failed. */
+static void postpone(struct failed_proofs *f, const struct err *why)
 {
-    const bool is_final =
-        code == ERR_CORRUPT || code == ERR_UNAUTHENTICATED || code == ERR_FORBIDDEN;
-    if (c->cluster_failed || code == ERR_SHUTTING_DOWN ||
-        (!is_final && ++c->failed_replays < REPLAYS_MAX))
+    const uint64_t now_us = clock_now_us();
+    f->since_us = f->since_us ? f->since_us : now_us;
+    f->due_us = now_us + MIN(now_us - f->since_us, (uint64_t)REPLAY_PAUSE_US_MAX);
+    f->why = *why;
+}
+
+/* No entry is archived while a replay is repeated, so a failure that lasts must give way to a new line. */
+static bool is_lasting(const struct copier *c, int code)
+{
+    if (c->cluster_failed || code == ERR_SHUTTING_DOWN)
+        return false;
+    return code == ERR_CORRUPT || code == ERR_UNAUTHENTICATED || code == ERR_FORBIDDEN ||
+           clock_now_us() - c->proofs.since_us >= ARCHIVE_PATIENCE_MS * UINT64_C(1000);
+}
+
+/* Without a backup a new line would get no base either, so only a failure of the replay gives the line up. */
+static int attempt(struct copier *c, const struct line *l, struct object *base, struct err *err)
+{
+    struct backup_facts facts = {};
+    pthread_mutex_lock(&c->archiver->proof_mutex);
+    const int fetched = fetch_facts(c, &facts, err);
+    const int code = fetched ? fetched : replay(c, l, base, &facts, err);
+    pthread_mutex_unlock(&c->archiver->proof_mutex);
+    if (code == 0)
+        return 0;
+    postpone(&c->proofs, err);
+    if (fetched != 0 || !is_lasting(c, code))
         return code;
     archiver_log(LOG_WARN, "line not continued", c->uploader, err->text);
+    c->proofs = (struct failed_proofs){.abandoned_line = l->number};
     return LINE_LOST;
 }
 
@@ -92,18 +119,16 @@ int uploader_prove_line(struct copier *c, const struct line *l, struct log_posit
 {
     const struct recovery_window *w =
         l->window_count > 0 ? &l->windows[l->window_count - 1] : nullptr;
-    if (l->terms.count == 0 || term.nonce == 0 || !w || w->last != l->last)
+    if (l->terms.count == 0 || term.nonce == 0 || !w || w->last != l->last ||
+        l->number == c->proofs.abandoned_line)
         return LINE_LOST;
     const struct log_position archived = c->archived;
-    struct backup_facts facts = {};
     c->archived = end;
     c->proved_term = term;
     int code = uploader_request(c, end.index, true, &(struct log_page){}, err); /* for the hold */
-    pthread_mutex_lock(&c->archiver->proof_mutex);
-    code = code ? code : fetch_facts(c, &facts, err);
-    if (code == 0 && (code = replay(c, l, window_base(w, l->last, UINT64_MAX), &facts, err)) != 0)
-        code = judge_failure(c, code, err);
-    pthread_mutex_unlock(&c->archiver->proof_mutex);
+    if (code == 0 && clock_now_us() < c->proofs.due_us)
+        code = err_copy(err, ERR_AGAIN, &c->proofs.why);
+    code = code ? code : attempt(c, l, window_base(w, l->last, UINT64_MAX), err);
     if (code != 0) {
         c->archived = archived;
         c->proved_term = (struct log_position){};
