@@ -136,11 +136,13 @@ static void found(struct discovery *d, raft_id id, const char *url, bool own_wor
 }
 
 /* Learns the moves that the incarnation counts, and lets the Raft messages of its run count as the
- * member's from now on. */
+ * member's from now on. They do not count if it has this node's member elsewhere: replies name no
+ * run, so it would take this node's votes and acknowledgements for those of the member. */
 static void hear(struct discovery *d, raft_id id, const struct incarnation *i)
 {
+    const bool disowns = copy_table_is_disowned(d->options.copies, i, d->options.id);
     copy_table_learn_moves(d->options.copies, i, d->options.id, latest(d));
-    whereabouts(d, id)->token = agreed(d, incarnation_token(i));
+    whereabouts(d, id)->token = disowns ? 0 : agreed(d, incarnation_token(i));
 }
 
 /* Records that the node which has sent the answer `h` is the member with its id. */

@@ -148,6 +148,30 @@ static void only_the_owner_is_heard(void)
     rig_free(r);
 }
 
+static void former_directory_hears_nobody_who_knows()
+{
+    struct rig *r = rig_new((struct rig_plan){.voters = 3});
+    struct replica *replica = rig_replica(r, 1);
+    const char *home = replica_address(replica, 1)->url, *url = replica_address(replica, 2)->url;
+    const struct discovery_options options = {
+        .id = 1, .advertise = home, .copies = &(struct copy_table){.arrived_at = copy_place(home)}};
+    const struct discovery_hello knowing = {
+        .id = 2,
+        .url = url,
+        .incarnation = {.run = 7, .counted = {{1, .moves = 1, .place = copy_place("http://b")}}}};
+    enum discovery_reach reach;
+    struct hellos hellos = {};
+    struct discovery d;
+    discovery_init(&d, &options,
+                   &(struct discovery_io){.self = &hellos, .ask = note_hello, .reply = note_reach},
+                   replica);
+    REQUIRE(discovery_claimed(&d, 2, url, &knowing.incarnation, &reach, 1));
+    discovery_answered(&d, &hellos.sent[0], &knowing, 1);
+    CHECK(!discovery_admits(&d, 2, incarnation_token(&knowing.incarnation)));
+    CHECK(hellos.count == 2 && !hellos.sent[1].request); /* its answer calls this node a copy */
+    rig_free(r);
+}
+
 static void table_outlasts_a_restart(void)
 {
     static struct copy_table stored, t;
@@ -252,6 +276,8 @@ static const struct test_case cases[] = {
      nothing_is_learned_from_a_cluster_of_copies},
     {"of two nodes with one id, only that at the known address is heard by Raft",
      only_the_owner_is_heard},
+    {"a former directory refuses the messages of a member that counts the move",
+     former_directory_hears_nobody_who_knows},
     {"the table of copies is read back, unless it is damaged or another member's",
      table_outlasts_a_restart},
     {"a member that lists its own former id gets one more hello, not an endless series",

@@ -1,6 +1,6 @@
 /*
  * Plans and runs the layout `clones`. Machines of one cluster are cloned, and then all machines stop and start in any order.
- * No member may turn to a clone. In the end members really move, a copy poses as a move, or the operator lets a clone take over.
+ * No member may turn to a clone. In the end members really move, a copy poses as a move, a former directory returns, or the operator lets a clone take over.
  */
 #include <stdlib.h>
 #include <string.h>
@@ -89,17 +89,22 @@ static void require_writes(const struct node *n)
     insist(n, "GET", "/kv/stray", STATUS_NOT_FOUND, "has a write that was sent to a clone");
 }
 
-/* Waits until a clone reports that it is a clone, and returns the code with which it would take
- * over. */
-static const char *await_refusal(const struct node *n)
+/* Returns the code with which a node would take over, or NULL unless it reports that it is a clone. */
+static const char *refusal_of(const struct node *n)
 {
     const char *option = world.plan.etcd ? "RAFTKV_TAKE_OVER=" : "--take-over ";
+    const char *at = request(n, "GET", "/readyz?verbose") != 0 && scene.stream.body.len > 0
+                         ? strstr((const char *)scene.stream.body.data, option)
+                         : nullptr;
+    return at ? text("%.16s", at + strlen(option)) : nullptr;
+}
+
+static const char *await_refusal(const struct node *n)
+{
     for (const uint64_t began = os_now(); os_now() < patience_from(began); os_sleep(poll_us)) {
-        const char *at = request(n, "GET", "/readyz?verbose") != 0 && scene.stream.body.len > 0
-                             ? strstr((const char *)scene.stream.body.data, option)
-                             : nullptr;
-        if (at)
-            return text("%.16s", at + strlen(option));
+        const char *code = refusal_of(n);
+        if (code)
+            return code;
     }
     violated(PROMISE_PROGRESS, ALL_KEYS, "the clone %s does not say that it is one", n->host->name);
 }
@@ -372,6 +377,15 @@ static void move_all(struct prng *p)
     move(p, nullptr);
 }
 
+static void restart_with_code(struct prng *p, struct node *n, const char *code)
+{
+    take_down(p, n, true);
+    tell("operator", "lets %s take over", n->host->name);
+    setenv("RAFTKV_TAKE_OVER", world.plan.etcd ? code : "", true);
+    n->start[1] = world.plan.etcd ? nullptr : text("--take-over=%s", code);
+    bring_up(n);
+}
+
 static void take_over(struct prng *p)
 {
     struct machine_pair *x = any_pair(p, true);
@@ -379,12 +393,28 @@ static void take_over(struct prng *p)
     bring_up(clone);
     const char *code = await_refusal(clone);
     switch_off(p, x->member);
-    take_down(p, clone, true);
-    tell("operator", "lets %s take over", clone->host->name);
-    setenv("RAFTKV_TAKE_OVER", world.plan.etcd ? code : "", true);
-    clone->start[1] = world.plan.etcd ? nullptr : text("--take-over=%s", code);
     *x = (struct machine_pair){clone, nullptr, x->name};
-    bring_up(clone);
+    restart_with_code(p, clone, code);
+}
+
+/* Brings back the original of a copy that has passed for a move. The original is refused if the
+ * move comes to count before the members find it again, and then the operator must decide. */
+static void reinstate(struct prng *p, struct node *original)
+{
+    EACH_PAIR(x)
+    bring_up(x->member);
+    EACH_PAIR(x)
+    if (x->member != original)
+        require_writes(x->member);
+    const char *latest = text("/kv/paid%u?timeout=1s", scene.written), *code = nullptr;
+    for (const uint64_t began = os_now(); !code && os_now() < patience_from(began);
+         os_sleep(poll_us)) {
+        if (request(original, "GET", latest) == STATUS_OK)
+            return;
+        code = refusal_of(original);
+    }
+    if (code)
+        restart_with_code(p, original, code);
 }
 
 /* Checks that an older copy of a member cannot elect a leader. The largest minority misses a write,
@@ -408,6 +438,43 @@ static void copy_in_outage(struct prng *p)
         violated(PROMISE_LINEARIZABILITY, ALL_KEYS, "the older copy %s has elected a leader",
                  copy->host->name);
     switch_off(p, copy);
+    reinstate(p, original);
+}
+
+/* Checks that the former directory of a moved member cannot elect a leader. The largest minority
+ * never reaches the new address, misses a write, and then runs with the former directory. */
+static void former_in_outage(struct prng *p)
+{
+    struct machine_pair *moving = &scene.pairs[world.plan.members / 2];
+    struct node *former = moving->member;
+    for (auto x = scene.pairs; x < moving; x++)
+        take_down(p, x->member, true);
+    write_at(former); /* keeps the minority from leading */
+    take_down(p, former, true);
+    moving->member = machine_for(moving);
+    copy_disk(former, moving->member);
+    for (auto x = scene.pairs; x < moving; x++)
+        cut(x->member, moving->member, os_now() + 1000 * OS_S);
+    EACH_PAIR(x)
+    bring_up(x->member);
+    await_members();
+    for (auto x = scene.pairs; x < moving; x++)
+        take_down(p, x->member, false);
+    write_at(moving->member);
+    EACH_PAIR(x)
+    take_down(p, x->member, false);
+    bring_up(former);
+    os_sleep(prng_below(p, 3 * OS_S));
+    for (auto x = scene.pairs; x < moving; x++) {
+        cut(x->member, moving->member, os_now());
+        bring_up(x->member);
+    }
+    os_sleep(between(p, 2, 5) * OS_S);
+    if (request(scene.pairs[0].member, "PUT", "/kv/stray?timeout=1s") == STATUS_OK)
+        violated(PROMISE_LINEARIZABILITY, ALL_KEYS, "the former directory %s has elected a leader",
+                 former->host->name);
+    await_refusal(former);
+    switch_off(p, former);
     EACH_PAIR(x)
     bring_up(x->member);
 }
@@ -419,6 +486,7 @@ static const struct last_act {
     {"clones: a member moves", move_one},
     {"clones: all members move at once", move_all},
     {"clones: an older copy starts in an outage", copy_in_outage},
+    {"clones: a former directory starts in an outage", former_in_outage},
     {"clones: one takes over", take_over}, /* must be the last */
 };
 
