@@ -59,7 +59,8 @@ static raft_index where_to_cut(const struct replica *replica)
     if (replica->holds_log && !has_many_terms(replica) &&
         log_marks_behind(&replica->marks, began) <= replica->options.sending_bytes_max)
         return 0;
-    if (replica->trailing_dropped > by_bytes && replica->trailing_dropped <= end)
+    const bool drops = replica->trailing_dropped > began && replica->trailing_dropped <= end;
+    if (drops && replica->trailing_dropped > by_bytes)
         by_bytes = replica->trailing_dropped;
     if (replica->hold_first > 0 && replica->hold_first <= floor && !has_many_terms(replica))
         floor = replica->hold_first - 1;
@@ -67,7 +68,7 @@ static raft_index where_to_cut(const struct replica *replica)
         floor = replica->repair_index; /* the transfer itself ends if the disk fills */
     by_count = by_count < floor ? by_count : floor;
     by_bytes = by_bytes < floor ? by_bytes : floor;
-    if (by_bytes > by_count && by_bytes > began)
+    if ((drops || by_bytes > by_count) && by_bytes > began)
         return by_bytes;
     end = replica_space_compaction_index(replica, end < floor ? end : floor);
     if (end > began)

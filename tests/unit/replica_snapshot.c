@@ -137,6 +137,23 @@ static void cut_to_what_is_checkpointed(void)
     rig_free(r);
 }
 
+/* The entries are too few for a compaction by count, although they precede the trailing ones. */
+static void dropped_entries_go_at_once()
+{
+    struct replica_options options = rig_options();
+    options.trailing_entries = 10;
+    struct rig *r = rig_new((struct rig_plan){.voters = 1, .options = &options});
+    rig_elect(r, 1);
+    put_many(r, 1, 30);
+    replica_drop_trailing(rig_replica(r, 1), 5);
+    rig_checkpoint(r, 1);
+    CHECK_EQ(r->nodes[1].compacted, 5);
+    put_many(r, 1, 1);
+    rig_checkpoint(r, 1);
+    CHECK_EQ(r->nodes[1].compactions, 1);
+    rig_free(r);
+}
+
 /* What the state machine has is not always what this node's replica has heard of. */
 static void never_beyond_what_is_applied(void)
 {
@@ -1060,6 +1077,7 @@ static const struct test_case cases[] = {
     {"stall: the leader is replaced", stalled_leader_is_replaced},
     {"a low disk hands leadership over", low_disk_hands_over},
     {"a low disk hands over what it gets later", low_disk_tries_again},
+    {"entries that are to be dropped go at the next checkpoint", dropped_entries_go_at_once},
     {"the log is cut by bytes", cut_by_bytes},
     {"one that was larger before is cut at the first checkpoint", larger_from_before},
     {"with less room it is cut at once", less_space},
