@@ -27,7 +27,8 @@ kubectl() {
     if [[ $1 = exec && $2 = deployment/* ]]; then
         kubectl exec "$(kubectl get pods -l "app=${2#*/}" -o 'jsonpath={.items[0].metadata.name}')" "${@:3}"
     elif [ "$1" = exec ]; then
-        "$room/node/$namespace/$2.exec" "${@:4}"
+        "$room/node/$namespace/$2.exec" "${@:4}" | cat # a container never gets the caller's file
+        return "${PIPESTATUS[0]}"
     else
         command kubectl --kubeconfig "$KUBECONFIG" --namespace "$namespace" "$@"
     fi
