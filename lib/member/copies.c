@@ -56,7 +56,7 @@ struct question {
 /* Returns a hash of what must be stored at once, which is all but the further progress of the members. */
 static uint64_t layout_of(const struct copy_table *t)
 {
-    uint64_t sum = hash64(t->home, strlen(t->home), t->own.moves);
+    uint64_t sum = hash64(t->home, strlen(t->home), t->own.moves) + t->home_is_stale;
     for (const struct copy_record *r = t->records; r < t->records + COPY_RECORDS; r++)
         sum += hash64(r->url, strlen(r->url), r->id + r->kind + r->decided_ms) + r->moves;
     return sum;
@@ -84,6 +84,11 @@ static void written(struct member *me, bool succeeded)
     c->moved &= !(succeeded && c->stores_home);
 }
 
+static bool is_at_home(const struct copies *c)
+{
+    return !c->table.home_is_stale && strcmp(c->table.home, c->member->options.advertise) == 0;
+}
+
 static void store_if_due(struct copies *c, uint64_t now_us)
 {
     const uint64_t layout = layout_of(&c->table);
@@ -91,7 +96,7 @@ static void store_if_due(struct copies *c, uint64_t now_us)
         return;
     c->stored_layout = layout;
     c->store_due_us = now_us + store_us;
-    c->stores_home = strcmp(c->table.home, c->member->options.advertise) == 0;
+    c->stores_home = is_at_home(c);
     store(c, false);
 }
 
@@ -203,11 +208,10 @@ static void say_doubt(struct copies *c)
     char code[HEX64_BYTES], quoted[2 * sizeof(c->why)];
     snprintf(c->why, sizeof(c->why),
              "no leader is known, and this node's vote counts only if all voters agree, because "
-             "its data directory was at %s before, and may be an older copy. Start the other "
-             "members, and upgrade any of 0.5.0. If one is lost, and this directory has the latest "
-             "writes of %s, restart "
-             "this node with %s%s",
-             c->table.home, me->options.name, option_name(me), vote_code(c, code));
+             "no leader has confirmed its data directory at this address, and it may be an older "
+             "copy. Start the other members, and upgrade any of 0.5.0. If one is lost, and this "
+             "directory has the latest writes of %s, restart this node with %s%s",
+             me->options.name, option_name(me), vote_code(c, code));
     log_info("new address", "what=%s", log_quote(c->why, quoted, sizeof(quoted)));
 }
 
@@ -298,7 +302,7 @@ static void take_answer(struct copies *c, const char *url, const struct http_res
         become_copy(c, url);
     else if (heard.reach == DISCOVERY_COPY)
         copies_objected(me, &h);
-    else if (h.id == me->id) /* the former address still leads to this node */
+    else if (h.id == me->id && !c->table.home_is_stale) /* its home still leads to this node */
         c->doubts = false;
 }
 
@@ -356,8 +360,10 @@ static void follow_replica(struct copies *c, uint64_t now_us)
     struct member *me = c->member;
     review_doubt(c, now_us);
     c->seeks_itself &= !member_leader(me);
-    if (member_leader(me) && !c->doubts)
+    if (member_leader(me) && !c->doubts) {
         snprintf(c->table.home, sizeof(c->table.home), "%s", me->options.advertise);
+        c->table.home_is_stale = false;
+    }
     if (c->seeks_itself && c->asked == 0) {
         const struct member_address *logged = member_address_of(me, me->id);
         ask(c, c->table.home);
@@ -400,6 +406,7 @@ static void take_decision(struct copies *c, raft_index last)
     if (own->code == 0 || !given || strcmp(given, hex64(own->code, code)) != 0)
         return;
     own->code = 0;
+    c->table.home_is_stale = true;
     own->arrived = last;
     own->decided_ms = MAX(clock_wall_ms(), own->decided_ms + 1);
     store(c, true);
@@ -429,6 +436,18 @@ static void hold(struct copies *c, const struct membership *m)
         member_enter(me, MEMBER_STARTING);
 }
 
+static void read_table(struct copies *c)
+{
+    const struct member *me = c->member;
+    if (copy_table_decode(members_file_read(c->file), me->cluster_id, me->id, &c->table) ||
+        !members_file_exists(c->file))
+        return;
+    c->table.home_is_stale = true;
+    log_warn("moves not recalled",
+             "what=\"raft.copies is damaged, so this node's vote counts only if all voters agree, "
+             "until it has a leader\"");
+}
+
 void copies_start(struct member *me)
 {
     struct copies *c = me->copies;
@@ -443,7 +462,7 @@ void copies_start(struct member *me)
      * etcd have equal ids if they have the default flags, and a copy may be forced to stand
      * alone. */
     if (!me->dropin || m->configuration.count > 1)
-        copy_table_decode(members_file_read(c->file), s->cluster_id, me->id, t);
+        read_table(c);
     else
         logged = nullptr;
     t->own.run = run;
@@ -453,12 +472,13 @@ void copies_start(struct member *me)
     if (!t->home[0])
         snprintf(t->home, sizeof(t->home), "%s", logged ? logged->url : me->options.advertise);
     if (arrives) {
+        t->home_is_stale |= t->arrived_at != 0 && t->arrived_at != copy_place(t->home);
         t->own.arrived = last;
         t->own.moves += t->arrived_at != 0 || strcmp(t->home, me->options.advertise) != 0;
     }
     t->arrived_at = here;
     take_decision(c, last);
-    c->moved = strcmp(t->home, me->options.advertise) != 0;
+    c->moved = !is_at_home(c);
     c->seeks_itself = m->configuration.count > 1;
     if (arrives && t->own.moves > 0)
         store(c, true);

@@ -143,7 +143,8 @@ static void io_send(void *self, const struct peer_message *m)
     struct member *me = self;
     if (m->message.type == RAFT_HEARTBEAT)
         zones_announce(me);
-    if (m->message.type == RAFT_APPEND && dropin_withholds_log(me, m->message.to))
+    if (!discovery_may_call(&me->discovery, m->message.to) ||
+        (m->message.type == RAFT_APPEND && dropin_withholds_log(me, m->message.to)))
         peer_transport_withhold(me->transport, m);
     else
         peer_transport_send(me->transport, m);

@@ -128,6 +128,14 @@ void copy_table_count_own_move(struct copy_table *t, raft_id self)
     count(t, &own);
 }
 
+bool copy_table_supersedes(const struct copy_table *t, const struct move *m)
+{
+    for (auto c = t->own.counted; c < t->own.counted + RAFT_MEMBERS_MAX; c++)
+        if (supersedes(c, m))
+            return true;
+    return false;
+}
+
 bool copy_table_lacks_move(const struct copy_table *t, const struct move *m)
 {
     for (auto c = t->own.counted; c < t->own.counted + RAFT_MEMBERS_MAX; c++)
@@ -193,10 +201,7 @@ bool copy_table_excludes(const struct copy_table *t, raft_id id, const char *url
             return true;
     }
     const struct move claimed = {id, i->decided_ms, i->moves, copy_place(url)};
-    for (auto m = t->own.counted; m < t->own.counted + RAFT_MEMBERS_MAX; m++)
-        if (i->run != 0 && supersedes(m, &claimed))
-            return true;
-    return i->code != 0;
+    return i->code != 0 || (i->run != 0 && copy_table_supersedes(t, &claimed));
 }
 
 /* Returns a free record, or else clears that of the copy which has been silent longest. There are
@@ -302,8 +307,10 @@ void copy_table_encode(const struct copy_table *t, struct digest cluster, raft_i
                                      .committed = t->own.arrived,
                                      .moves = t->own.moves,
                                      .decided_ms = t->own.decided_ms};
-    const struct copy_record original = {
-        .id = self, .committed = t->arrived_at, .decided_ms = t->own.code};
+    const struct copy_record original = {.id = self,
+                                         .committed = t->arrived_at,
+                                         .decided_ms = t->own.code,
+                                         .moves = t->home_is_stale};
     append_line(out, cluster.hi, &home, t->home);
     append_line(out, cluster.lo, &original, t->original);
     for (auto r = t->records; r < t->records + COPY_RECORDS; r++)
@@ -322,21 +329,23 @@ static bool has_checksum(const char *text)
            sum == hash64(text, len - HEX64_BYTES, 0);
 }
 
-void copy_table_decode(const char *text, struct digest cluster, raft_id self, struct copy_table *t)
+bool copy_table_decode(const char *text, struct digest cluster, raft_id self, struct copy_table *t)
 {
     struct copy_record home, original, r = {};
     struct digest named;
     uint64_t kind;
     memset(t, 0, sizeof(*t));
     if (!has_checksum(text) || !read_line(&text, &named.hi, &home) ||
-        !read_line(&text, &named.lo, &original) || named.hi != cluster.hi ||
-        named.lo != cluster.lo || home.id != self)
-        return;
+        !read_line(&text, &named.lo, &original))
+        return false;
+    if (!digest_equal(named, cluster) || home.id != self)
+        return true;
     t->own = (struct incarnation){.arrived = home.committed,
                                   .decided_ms = home.decided_ms,
                                   .code = original.decided_ms,
                                   .moves = home.moves};
     t->arrived_at = original.committed;
+    t->home_is_stale = original.moves != 0;
     memcpy(t->home, home.url, sizeof(t->home));
     memcpy(t->original, original.url, sizeof(t->original));
     for (size_t i = 0; i < COPY_RECORDS && read_line(&text, &kind, &r); i++) {
@@ -345,4 +354,5 @@ void copy_table_decode(const char *text, struct digest cluster, raft_id self, st
     }
     if (*text == ',')
         moves_decode(text + 1, t->own.counted);
+    return true;
 }

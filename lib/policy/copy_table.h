@@ -64,6 +64,7 @@ struct copy_table {
     struct incarnation own; /* `run`, `committed` and `election_timeout_ms` are not stored */
     uint64_t arrived_at;    /* the hash of the address to which `own.arrived` belongs */
     char home[LIMIT_URL_BYTES + 1];     /* where this node has last been known as the member */
+    bool home_is_stale;                 /* this node is in doubt even there; see README.md */
     char original[LIMIT_URL_BYTES + 1]; /* if this node is a copy: where the member is */
     struct copy_record records[COPY_RECORDS];
 };
@@ -85,6 +86,8 @@ void copy_table_keep_members(struct copy_table *t, const struct raft_configurati
 /* Lets the move of a member's owner count, so that its former directories are refused. Unless `url` is NULL, the owner must be there. */
 void copy_table_count_move(struct copy_table *t, raft_id id, const char *url);
 void copy_table_count_own_move(struct copy_table *t, raft_id self);
+/* Returns whether a move counts that has taken the member away from the directory `m`. */
+bool copy_table_supersedes(const struct copy_table *t, const struct move *m);
 /* Returns whether the table has neither this move nor a later one of its member. */
 bool copy_table_lacks_move(const struct copy_table *t, const struct move *m);
 /* Returns whether another node counts a move that has taken this node's member elsewhere. */
@@ -95,9 +98,9 @@ void copy_table_learn_moves(struct copy_table *t, const struct incarnation *othe
                             const struct raft_configuration *c);
 
 /* These convert the table to and from its text, which names its member and has a checksum. Decoding
- * a damaged text, or another member's, gives an empty table. */
+ * a damaged text, or another member's, gives an empty table. It returns false for a damaged one. */
 void copy_table_encode(const struct copy_table *t, struct digest cluster, raft_id self,
                        struct buf *out);
-void copy_table_decode(const char *text, struct digest cluster, raft_id self, struct copy_table *t);
+bool copy_table_decode(const char *text, struct digest cluster, raft_id self, struct copy_table *t);
 
 #endif

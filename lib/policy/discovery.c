@@ -136,8 +136,8 @@ static void found(struct discovery *d, raft_id id, const char *url, bool own_wor
 }
 
 /* Learns the moves that the incarnation counts, and lets the Raft messages of its run count as the
- * member's from now on. They do not count if it has this node's member elsewhere: replies name no
- * run, so it would take this node's votes and acknowledgements for those of the member. */
+ * member's from now on. They do not count if it has this node's member elsewhere, although
+ * the URL that it has verified leads here by now. */
 static void hear(struct discovery *d, raft_id id, const struct incarnation *i)
 {
     const bool disowns = copy_table_is_disowned(d->options.copies, i, d->options.id);
@@ -145,10 +145,15 @@ static void hear(struct discovery *d, raft_id id, const struct incarnation *i)
     whereabouts(d, id)->token = disowns ? 0 : agreed(d, incarnation_token(i));
 }
 
-/* Records that the node which has sent the answer `h` is the member with its id. */
-static void note_owner(struct discovery *d, const struct discovery_hello *h, uint64_t now_us)
+/* Records that the node which has sent the answer `h` from `url` is the member with its id. */
+static void note_owner(struct discovery *d, const struct discovery_hello *h, const char *url,
+                       uint64_t now_us)
 {
     struct whereabouts *w = whereabouts(d, h->id);
+    w->answered =
+        (struct move){h->id, h->incarnation.decided_ms, h->incarnation.moves, copy_place(h->url)};
+    w->answered_at = copy_place(url);
+    w->counts_moves = h->incarnation.run != 0;
     w->committed = h->incarnation.committed != 0;
     w->election_timeout_ms = (uint32_t)h->incarnation.election_timeout_ms;
     w->seen_us = now_us;
@@ -329,7 +334,7 @@ static void hello_answered(struct discovery *d, const struct discovery_question 
         bool follows_list = q->to != 0 || w->silent;
         if (w->silent || (h->id == q->to && !outdated)) {
             found(d, h->id, q->url, strcmp(h->url, q->url) == 0);
-            note_owner(d, h, now_us);
+            note_owner(d, h, q->url, now_us);
         }
         note_reached(d, w, h->reach, now_us);
         if (follows_list)
@@ -400,7 +405,7 @@ static void probe_answered(struct discovery *d, const struct discovery_question 
         const char *known = discovery_address(d, q->to)->url;
         bool same = strcmp(known, q->claimed) == 0;
         if (answers && !(q->at_claimed && contested))
-            note_owner(d, h, now_us);
+            note_owner(d, h, q->url, now_us);
         if (!q->at_claimed && !same &&
             (contested ? q->claimant.run == 0 : !answers || is_better(q->claimed, known))) {
             probe_claimed(d, q, answers, contested);
@@ -449,6 +454,18 @@ bool discovery_admits(struct discovery *d, raft_id id, uint64_t token)
         return true;
     ask_member(d, id);
     return false;
+}
+
+bool discovery_may_call(const struct discovery *d, raft_id id)
+{
+    const struct member_address *a = discovery_address(d, id);
+    const struct move unverified = {id, .place = a ? copy_place(a->url) : 0};
+    for (auto w = d->whereabouts; w < d->whereabouts + RAFT_MEMBERS_MAX; w++)
+        if (w->answered.id == id && w->answered_at == unverified.place)
+            /* Before format 7, a member may have gone back to 0.5.0 and moved on. */
+            return (!w->counts_moves && replica_header(d->replica)->format < STATE_FORMAT_7) ||
+                   !copy_table_supersedes(d->options.copies, &w->answered);
+    return !a || !copy_table_supersedes(d->options.copies, &unverified);
 }
 
 bool discovery_misdirected(const struct discovery *d, const struct discovery_question *q,
@@ -631,7 +648,7 @@ void discovery_poll(struct discovery *d, uint64_t now_us)
         bool untold =
             adds_tls(d->options.advertise, self->url) ? reach_doubted(w, now_us) : !w->reached;
         if (leader == 0 || (leads && reach_doubted(w, now_us)) || is_unseen(d, w, now_us) ||
-            (id == leader && untold && has_moved))
+            (id == leader && untold && has_moved) || !discovery_may_call(d, id))
             ask_member(d, id);
     }
     for (uint32_t i = 0; misses && i < d->options.seed_count; i++)

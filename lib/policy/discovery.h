@@ -132,6 +132,9 @@ struct whereabouts {
     bool committed;               /* when it last answered, it named a commit index */
     uint32_t election_timeout_ms; /* as it has last said, or 0 */
     uint64_t token;               /* of the node whose Raft messages count */
+    struct move answered;         /* the directory that has last answered as the member */
+    uint64_t answered_at;         /* the copy_place() of the URL at which it did so */
+    bool counts_moves;            /* that node does not run release 0.5.0 */
     uint64_t seen_us;             /* when it last answered; 0 if it has not */
     raft_index seen_commit;       /* this node's commit index at that time */
     uint64_t reached_us;          /* when it last reported whether it can reach this node */
@@ -199,6 +202,9 @@ void discovery_usable_url(bool tls_only, const char *url, char out[LIMIT_URL_BYT
 const struct member_address *discovery_address(const struct discovery *d, raft_id id);
 /* Copies the addresses that this node lists in its answer to a hello, and returns their number. */
 uint32_t discovery_list(const struct discovery *d, struct member_address out[RAFT_MEMBERS_MAX]);
+/* Returns whether Raft's requests may go to the member's current address. They may not while the member's former
+ * directory can be there, because replies name no run. */
+bool discovery_may_call(const struct discovery *d, raft_id id);
 /* Returns true if the member that a hello was meant for did not answer it, so that cached
  * connections and name lookups for the URL are suspect. Must be called before
  * discovery_answered(). */

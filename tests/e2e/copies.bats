@@ -236,6 +236,53 @@ start_older_copy_in_outage() { # [FLAG…]
 }
 
 # bats test_tags=full
+@test "a member whose record of moves is damaged elects no leader with one other voter" {
+    start_cluster 3
+    wait_until "$E2E_WAIT_SECONDS" test -s "$(data_dir_of node1)/raft.copies"
+    kill_node node1
+    kill_node node2
+    kill_node node3
+    printf x | dd of="$(data_dir_of node1)/raft.copies" conv=notrunc status=none
+    restart_node node1
+    restart_node node2
+    wait_until "$E2E_WAIT_SECONDS" says node1 'may be an older copy'
+    grep -q 'raft.copies is damaged' "$(log_of node1)"
+    http PUT node2 '/kv/stray?timeout=2s' --data-binary x
+    [ "$http_status" = 503 ]
+    restart_node node3
+    wait_ready node1 node2 node3
+}
+
+# The log of raftkv-etcd keeps the former address, and the former directory does not know the new member.
+# bats test_tags=full
+@test "raftkv-etcd: a member that has joined after a move gets no vote from the former directory" {
+    local list
+    start_members 3
+    list=$(initial_cluster m1 m2 m3)
+    stop_node m3
+    prepare_node moved
+    cp -aT "$(data_dir_of m3)" "$(data_dir_of moved)"
+    start_member moved --name=m3
+    wait_healthy moved
+    wait_until "$E2E_WAIT_SECONDS" etcd_ctl_at m2 member add m4 --peer-urls="$(peer_url_of m4)"
+    start_member m4 --initial-cluster="$list,$(initial_cluster m4)" --initial-cluster-state=existing
+    wait_healthy m4
+    wait_until "$E2E_WAIT_SECONDS" etcd_ctl_at m2 member remove "$(etcd_ctl_at m2 member list | awk -F, '/ m1,/ { print $1 }')"
+    wait_exit m1
+    wait_until "$E2E_WAIT_SECONDS" etcd_ctl_at m4 put before x
+    kill_node m4
+    wait_until "$E2E_WAIT_SECONDS" etcd_ctl_at m2 put paid x
+    kill_node m2
+    kill_node moved
+    restart_node m3
+    restart_node m4
+    run ! etcd_ctl_at m4 --command-timeout=4s put stray x
+    restart_node m2
+    wait_healthy m2 m4
+    assert_equal "$(etcd_ctl_at m4 get --print-value-only paid)" x
+}
+
+# bats test_tags=full
 @test "a node from a cluster of copies neither passes for its member nor expels the originals" {
     local i list=
     start_cluster 3

@@ -172,6 +172,37 @@ static void former_directory_hears_nobody_who_knows()
     rig_free(r);
 }
 
+static void former_address_is_not_called()
+{
+    struct rig *r = rig_new((struct rig_plan){.voters = 2});
+    struct replica *replica = rig_replica(r, 1);
+    const struct discovery_options options = {
+        .id = 1, .advertise = replica_address(replica, 1)->url, .copies = &(struct copy_table){}};
+    const char *logged = replica_address(replica, 2)->url;
+    const struct {
+        struct discovery_hello answer;
+        bool is_called;
+    } nodes[] = {
+        {{.id = 2, .url = logged, .incarnation = {.run = 7}}, false},
+        {{.id = 2, .url = logged}, replica_header(replica)->format < STATE_FORMAT_7}, /* 0.5.0 */
+        {{.id = 2, .url = "http://b", .incarnation = {.run = 8, .moves = 1}}, true},
+    };
+    struct hellos hellos = {};
+    struct discovery d;
+    discovery_init(&d, &options, &(struct discovery_io){.self = &hellos, .ask = note_hello},
+                   replica);
+    CHECK(discovery_may_call(&d, 2));
+    options.copies->own.counted[0] = (struct move){2, .moves = 1, .place = copy_place("http://b")};
+    CHECK(!discovery_may_call(&d, 2));
+    for (size_t i = 0; i < sizeof(nodes) / sizeof(nodes[0]); i++) {
+        discovery_poll(&d, r->now_us);
+        REQUIRE(hellos.count == i + 1);
+        discovery_answered(&d, &hellos.sent[i], &nodes[i].answer, r->now_us);
+        CHECK(discovery_may_call(&d, 2) == nodes[i].is_called);
+    }
+    rig_free(r);
+}
+
 static void table_outlasts_a_restart(void)
 {
     static struct copy_table stored, t;
@@ -179,22 +210,23 @@ static void table_outlasts_a_restart(void)
     const struct incarnation whole = {.run = 8, .arrived = 50};
     struct buf text;
     stored.own.code = 3;
+    stored.home_is_stale = true;
     copy_table_note_owner(&stored, 2, "http://a", &(struct incarnation){.run = 7, .committed = 50});
     copy_table_note_copy(&stored, 2, "http://b", &whole, "http://a");
     buf_init(&text, COPY_TABLE_BYTES);
     copy_table_encode(&stored, cluster, 1, &text);
     copy_table_decode((const char *)text.data, cluster, 1, &t);
-    CHECK(t.own.code == 3);
+    CHECK(t.own.code == 3 && t.home_is_stale);
     CHECK(copy_table_excludes(&t, 2, "http://b", &whole, "http://a"));
     CHECK(!copy_table_excludes(&t, 2, "http://c", &whole, "http://a"));
     CHECK(copy_table_excludes(&t, 2, "http://c", &(struct incarnation){8, .arrived = 49},
                               "http://a"));
     CHECK(!copy_table_excludes(&t, 2, "http://b", &(struct incarnation){8, .decided_ms = 1},
                                "http://a"));
-    copy_table_decode((const char *)text.data, cluster, FORMER_ID, &t);
+    CHECK(copy_table_decode((const char *)text.data, cluster, FORMER_ID, &t));
     CHECK(t.own.code == 0);
     text.data[text.len / 2] ^= 1;
-    copy_table_decode((const char *)text.data, cluster, 1, &t);
+    CHECK(!copy_table_decode((const char *)text.data, cluster, 1, &t));
     CHECK(t.own.code == 0);
     buf_release(&text);
 }
@@ -278,6 +310,8 @@ static const struct test_case cases[] = {
      only_the_owner_is_heard},
     {"a former directory refuses the messages of a member that counts the move",
      former_directory_hears_nobody_who_knows},
+    {"the former address of a moved member is called only if the member answers there",
+     former_address_is_not_called},
     {"the table of copies is read back, unless it is damaged or another member's",
      table_outlasts_a_restart},
     {"a member that lists its own former id gets one more hello, not an endless series",

@@ -93,9 +93,10 @@ static void require_writes(const struct node *n)
 static const char *refusal_of(const struct node *n)
 {
     const char *option = world.plan.etcd ? "RAFTKV_TAKE_OVER=" : "--take-over ";
-    const char *at = request(n, "GET", "/readyz?verbose") != 0 && scene.stream.body.len > 0
-                         ? strstr((const char *)scene.stream.body.data, option)
-                         : nullptr;
+    if (request(n, "GET", "/readyz?verbose") == 0 || scene.stream.body.len == 0)
+        return nullptr;
+    const char *reason = strstr((const char *)scene.stream.body.data, "has a copy of its data");
+    const char *at = reason ? strstr(reason, option) : nullptr;
     return at ? text("%.16s", at + strlen(option)) : nullptr;
 }
 
@@ -397,8 +398,8 @@ static void take_over(struct prng *p)
     restart_with_code(p, clone, code);
 }
 
-/* Brings back the original of a copy that has passed for a move. The original is refused if the
- * move comes to count before the members find it again, and then the operator must decide. */
+/* Starts all members. A copy of `original` may have passed for a move. The original is refused if
+ * that move comes to count before the members find it again, and then the operator must decide. */
 static void reinstate(struct prng *p, struct node *original)
 {
     EACH_PAIR(x)
@@ -441,11 +442,10 @@ static void copy_in_outage(struct prng *p)
     reinstate(p, original);
 }
 
-/* Checks that the former directory of a moved member cannot elect a leader. The largest minority
- * never reaches the new address, misses a write, and then runs with the former directory. */
-static void former_in_outage(struct prng *p)
+/* Moves a member, and leaves all machines down. The members before it in the table, which are the
+ * largest minority, never reach the new address, and miss a write. Returns the former machine. */
+static struct node *move_unseen(struct prng *p, struct machine_pair *moving)
 {
-    struct machine_pair *moving = &scene.pairs[world.plan.members / 2];
     struct node *former = moving->member;
     for (auto x = scene.pairs; x < moving; x++)
         take_down(p, x->member, true);
@@ -463,20 +463,55 @@ static void former_in_outage(struct prng *p)
     write_at(moving->member);
     EACH_PAIR(x)
     take_down(p, x->member, false);
-    bring_up(former);
-    os_sleep(prng_below(p, 3 * OS_S));
-    for (auto x = scene.pairs; x < moving; x++) {
+    for (auto x = scene.pairs; x < moving; x++)
         cut(x->member, moving->member, os_now());
-        bring_up(x->member);
-    }
+    return former;
+}
+
+/* Starts the directory once at another address, which raises its count of moves. */
+static void start_elsewhere(struct prng *p, const struct machine_pair *x, const struct node *home)
+{
+    struct node *away = machine_for(x);
+    copy_disk(home, away);
+    bring_up(away);
+    os_sleep(OS_S);
+    take_down(p, away, true);
+    switch_off(p, away);
+    copy_disk(away, home);
+}
+
+static void require_no_leader(struct prng *p, const struct node *former)
+{
     os_sleep(between(p, 2, 5) * OS_S);
     if (request(scene.pairs[0].member, "PUT", "/kv/stray?timeout=1s") == STATUS_OK)
         violated(PROMISE_LINEARIZABILITY, ALL_KEYS, "the former directory %s has elected a leader",
                  former->host->name);
-    await_refusal(former);
-    switch_off(p, former);
-    EACH_PAIR(x)
-    bring_up(x->member);
+}
+
+/* Checks that the former directory of a moved member cannot elect a leader with a minority that
+ * lacks a write, even after a start elsewhere or the operator's decision. */
+static void former_in_outage(struct prng *p)
+{
+    struct machine_pair *moving = &scene.pairs[world.plan.members / 2];
+    struct node *former = move_unseen(p, moving);
+    const bool has_been_away = one_in(p, 3);
+    if (has_been_away)
+        start_elsewhere(p, moving, former);
+    bring_up(former);
+    os_sleep(prng_below(p, 3 * OS_S));
+    for (auto x = scene.pairs; x < moving; x++)
+        bring_up(x->member);
+    require_no_leader(p, former);
+    const char *code = has_been_away ? nullptr : await_refusal(former);
+    if (code && one_in(p, 2)) {
+        restart_with_code(p, former, code);
+        require_no_leader(p, former);
+        switch_off(p, moving->member);
+        moving->member = former;
+    } else {
+        switch_off(p, former);
+    }
+    reinstate(p, moving->member);
 }
 
 static const struct last_act {
