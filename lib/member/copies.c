@@ -125,10 +125,18 @@ static void count_moves(struct copies *c)
         copy_table_count_move(&c->table, members->members[i].id, nullptr);
 }
 
+/* Returns whether this is a lone member of raftkv-etcd, which neither refuses nor is refused. Unrelated
+ * members of etcd have equal ids if they have the default flags, and a copy may be forced to stand alone. */
+static bool stands_alone(const struct member *me, const struct raft_configuration *members)
+{
+    return me->dropin && members->count <= 1;
+}
+
 static void review_moves(struct copies *c)
 {
-    const enum raft_state state = raft_state(replica_raft(c->member->replica));
-    if (state == RAFT_CANDIDATE || state == RAFT_LEADER) {
+    const struct raft *raft = replica_raft(c->member->replica);
+    if ((raft_state(raft) == RAFT_CANDIDATE || raft_state(raft) == RAFT_LEADER) &&
+        !stands_alone(c->member, raft_configuration_latest(raft))) {
         count_moves(c);
         copy_table_count_own_move(&c->table, c->member->id);
     }
@@ -209,8 +217,9 @@ static void say_doubt(struct copies *c)
     snprintf(c->why, sizeof(c->why),
              "no leader is known, and this node's vote counts only if all voters agree, because "
              "no leader has confirmed its data directory at this address, and it may be an older "
-             "copy. Start the other members, and upgrade any of 0.5.0. If one is lost, and this "
-             "directory has the latest writes of %s, restart this node with %s%s",
+             "copy. Start the other members, and upgrade any of 0.5.0. If one is lost, this "
+             "directory has the latest writes of %s, and no former directory or copy of any member "
+             "will run again, restart this node with %s%s",
              me->options.name, option_name(me), vote_code(c, code));
     log_info("new address", "what=%s", log_quote(c->why, quoted, sizeof(quoted)));
 }
@@ -445,7 +454,18 @@ static void read_table(struct copies *c)
     c->table.home_is_stale = true;
     log_warn("moves not recalled",
              "what=\"raft.copies is damaged, so this node's vote counts only if all voters agree, "
-             "until it has a leader\"");
+             "until it has caught up with a leader\"");
+}
+
+/* Reads only the count of this directory's moves, by which later members tell it from its former one. */
+static void read_own_moves(struct copies *c, uint64_t here)
+{
+    struct copy_table *t = &c->table;
+    copy_table_decode(members_file_read(c->file), c->member->cluster_id, c->member->id, t);
+    const struct incarnation own = {.decided_ms = t->own.decided_ms,
+                                    .moves = t->own.moves +
+                                             (t->arrived_at != 0 && t->arrived_at != here)};
+    *t = (struct copy_table){.own = own};
 }
 
 void copies_start(struct member *me)
@@ -458,16 +478,15 @@ void copies_start(struct member *me)
     const raft_index last = MAX(s->last_index, s->snapshot_index);
     const uint64_t run = t->own.run;
     me->cluster_id = s->cluster_id;
-    /* A lone member of raftkv-etcd ignores the file and its logged address. Unrelated members of
-     * etcd have equal ids if they have the default flags, and a copy may be forced to stand
-     * alone. */
-    if (!me->dropin || m->configuration.count > 1)
-        read_table(c);
-    else
+    const uint64_t here = copy_place(me->options.advertise);
+    if (stands_alone(me, &m->configuration)) {
+        read_own_moves(c, here);
         logged = nullptr;
+    } else {
+        read_table(c);
+    }
     t->own.run = run;
     c->stored_moves = incarnation_moves_hash(&t->own);
-    const uint64_t here = copy_place(me->options.advertise);
     const bool arrives = t->arrived_at != here;
     if (!t->home[0])
         snprintf(t->home, sizeof(t->home), "%s", logged ? logged->url : me->options.advertise);

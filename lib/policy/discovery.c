@@ -163,10 +163,18 @@ static void note_owner(struct discovery *d, const struct discovery_hello *h, con
     hear(d, h->id, &h->incarnation);
 }
 
+/* Returns whether a member may run release 0.5.0, which neither counts its moves nor is ever in doubt. */
+static bool admits_last_release(const struct discovery *d)
+{
+    return replica_header(d->replica)->format < STATE_FORMAT_7;
+}
+
 static bool is_excluded(const struct discovery *d, raft_id id, const char *url,
                         const struct incarnation *i)
 {
-    return copy_table_excludes(d->options.copies, id, url, i, discovery_address(d, id)->url);
+    const char *known = discovery_address(d, id)->url;
+    return (i->run == 0 && !admits_last_release(d) && strcmp(url, known) != 0) ||
+           copy_table_excludes(d->options.copies, id, url, i, known);
 }
 
 bool discovery_is_apart(const struct discovery *d, raft_id id, const char *url,
@@ -235,7 +243,7 @@ bool discovery_met(struct discovery *d, const struct member_address *node, const
     const struct member_address *a =
         is_other_member(d, node->id) ? discovery_address(d, node->id) : nullptr;
     if (!a || strcmp(a->name, node->name) != 0 || strcmp(node->url, url) != 0 ||
-        is_excluded(d, node->id, url, &(struct incarnation){}))
+        copy_table_excludes(d->options.copies, node->id, url, &(struct incarnation){}, a->url))
         return false;
     found(d, node->id, url, true);
     return true;
@@ -462,8 +470,7 @@ bool discovery_may_call(const struct discovery *d, raft_id id)
     const struct move unverified = {id, .place = a ? copy_place(a->url) : 0};
     for (auto w = d->whereabouts; w < d->whereabouts + RAFT_MEMBERS_MAX; w++)
         if (w->answered.id == id && w->answered_at == unverified.place)
-            /* Before format 7, a member may have gone back to 0.5.0 and moved on. */
-            return (!w->counts_moves && replica_header(d->replica)->format < STATE_FORMAT_7) ||
+            return (!w->counts_moves && admits_last_release(d)) ||
                    !copy_table_supersedes(d->options.copies, &w->answered);
     return !a || !copy_table_supersedes(d->options.copies, &unverified);
 }

@@ -492,6 +492,43 @@ start_older_copy_in_outage() { # [FLAG…]
     wait_ready copy
 }
 
+# bats test_tags=full
+@test "in format 7, a copy that runs the last release elects no leader during an outage" {
+    build_release "$LAST_RELEASE"
+    start_cluster 3 --data-format 6
+    copy_directory node3 copy
+    wait_ready node1 node2 node3
+    wait_until "$E2E_WAIT_SECONDS" ctl --endpoints "$(urls node1 node2 node3)" upgrade --yes
+    wait_until "$E2E_WAIT_SECONDS" put_answers node2 200
+    stop_node node2
+    wait_until "$E2E_WAIT_SECONDS" put_answers node1 200
+    kill_node node1
+    kill_node node3
+    restart_node node2
+    NODE_PROGRAM=$old_node start_node copy --node-id node3
+    wait_until "$E2E_WAIT_SECONDS" says node2 'runs on a copy'
+    [ "$(url_in_list node2 node3)" = "$(url_of node3)" ]
+    http PUT node2 '/kv/stray?timeout=2s' --data-binary x
+    [ "$http_status" = 503 ]
+}
+
+# bats test_tags=full
+@test "raftkv-etcd: the move of a lone member counts when a member is added, although it has restarted" {
+    start_member m1
+    wait_healthy m1
+    wait_until "$E2E_WAIT_SECONDS" test -s "$(data_dir_of m1)/raftkv/raft.copies"
+    stop_node m1
+    prepare_node moved
+    cp -aT "$(data_dir_of m1)" "$(data_dir_of moved)"
+    start_member moved --name=m1
+    wait_healthy moved
+    stop_node moved
+    restart_node moved
+    wait_healthy moved
+    wait_until "$E2E_WAIT_SECONDS" etcd_ctl_at moved member add m2 --peer-urls="$(peer_url_of m2)"
+    wait_until "$E2E_WAIT_SECONDS" grep -q '^,' "$(data_dir_of moved)/raftkv/raft.copies" # a move that counts
+}
+
 @test "members remember the claim of a copy that runs the last release, across their restarts" {
     local name
     build_release "$LAST_RELEASE"
