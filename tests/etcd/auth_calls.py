@@ -20,7 +20,7 @@ from etcd3.etcdrpc import rpc_pb2 as pb
 from google.protobuf import json_format
 
 from messages import A, ALL, B, C, PATIENCE, Z, Json, as_json, b64, difference
-from pair import as_in_3_4
+from pair import as_in_3_4, with_status_of_3_4
 from side import real_etcd
 
 METHODS = {
@@ -182,11 +182,12 @@ def main(address: str, authority: str) -> int:
         with real_etcd() as reference:
             etcd, store = Client(reference.url.netloc, None), Client(address, authority)
             for step in script():
-                expected = etcd.call(way, *step)
+                expected, actual = etcd.call(way, *step), store.call(way, *step)
                 if way == "by_json":
                     reply = as_in_3_4({"status": expected["status"], "body": expected})
                     expected = {**reply["body"], "status": reply["status"]}
-                found = difference(expected, store.call(way, *step))
+                    actual["status"] = with_status_of_3_4({"status": actual["status"], "body": actual})["status"]
+                found = difference(expected, actual)
                 count, same = count + 1, same + (not found)
                 if found:
                     print("FAILED", way, *step, found)
