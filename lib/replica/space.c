@@ -207,12 +207,12 @@ static struct replica_charge entry_charge(const struct replica *replica, const s
 }
 
 /* An entry that is offered again after a while, and is still not committed, shows that no majority
- * is left without this member. */
+ * is left without this member. The appends that are on their way behind it do not count. */
 static void note_refusal(struct replica *replica, const struct raft_message *m,
                          const struct entry *e)
 {
     uint64_t timeout_us = replica->options.raft.election_timeout_us;
-    if (e->index <= m->commit)
+    if (e->index <= m->commit || m->prev_index > raft_last_index(replica->raft))
         return;
     if (replica->refused_index != e->index) {
         replica->refused_index = e->index;
@@ -304,10 +304,14 @@ bool replica_space_trim_append(struct replica *replica, struct peer_message *m)
             raft_term_at(replica->raft, e->index) == e->term)
             continue; /* the log already has it */
         struct replica_charge charge = entry_charge(replica, e);
-        if (!has_place(replica, &m->message, e, charge, ahead)) {
-            if (m->message.type == RAFT_RELAY) /* the rules that follow concern a leader */
-                break;
+        bool fits = has_place(replica, &m->message, e, charge, ahead);
+        if (!fits && m->message.type == RAFT_RELAY) /* the rules that follow concern a leader */
+            break;
+        if (!fits) { /* a leader may step down before its next offer, so this one must count */
             note_refusal(replica, &m->message, e);
+            fits = has_place(replica, &m->message, e, charge, ahead);
+        }
+        if (!fits) {
             if (!must_come_first(replica, &m->message, e) || unwritten >= replica->space)
                 break;
             if (e->index > raft_last_index(replica->raft) &&

@@ -229,6 +229,30 @@ static void awaited_put_is_taken(void)
     rig_free(r);
 }
 
+/* The tail needs several appends, and no other member can be elected. */
+static void awaited_tail_is_taken()
+{
+    struct rig *r = started(2, false);
+    r->held[1][2] = true;
+    for (int i = 0; i < 4; i++) {
+        rig_write(r, 1, (struct rig_write){.key = "k", .value_bytes = MIB / 2});
+        rig_settle(r);
+    }
+    const raft_index tail_end = raft_last_index(rig_core(r, 1));
+    rig_cut(r, 2, true);
+    rig_stop(r, 1);
+    r->held[1][2] = false;
+    rig_settle(r);
+    rig_start(r, 1);
+    rig_cut(r, 2, false);
+    REQUIRE(raft_last_index(rig_core(r, 2)) + 4 <= tail_end);
+    replica_set_margins(rig_replica(r, 2), (struct replica_margins){40 * MIB, MIB, MIB});
+    replica_disk_space(rig_replica(r, 2), 0, 30 * MIB, r->now_us);
+    rig_run(r, 6 * RIG_ELECTION);
+    CHECK(raft_commit_index(rig_core(r, 1)) > tail_end);
+    rig_free(r);
+}
+
 static const struct test_case cases[] = {
     {"one full member, leader or follower, costs no history", minority_keeps_history},
     {"a full follower is offered a megabyte a second, until it has space",
@@ -244,5 +268,6 @@ static const struct test_case cases[] = {
      leader_yields_to_space},
     {"a measured delete must fit a majority, and the others wait for space", delete_fits_majority},
     {"full followers accept a put that would block the deletes behind it", awaited_put_is_taken},
+    {"a full follower accepts the tail of the only member that can lead", awaited_tail_is_taken},
 };
 CASES_MAIN(cases)
