@@ -86,7 +86,7 @@ part_points = TMPDIR=$$(TMPDIR= tests/scratch.sh) RAFTKV_POINTS=10000 $(BUILD)/s
 part_power = TMPDIR= RAFTKV_BIN=$(BUILD)/bin tests/power/power.py && \
 	TMPDIR=$$(TMPDIR= tests/scratch.sh) RAFTKV_BIN=$(BUILD)/bin tests/power/old_formats.py
 part_sim-long = $(checker) sim --seeds 1..10000 --coverage --jobs $(JOBS)
-part_nodes-long = $(checker) nodes --time 10m --coverage --jobs $(JOBS)
+part_nodes-long = $(checker) nodes --seeds 1..1500 --coverage --jobs $(JOBS)
 part_conversions = $(checker) nodes --layout conversion --seeds 1..100 --coverage --jobs $(JOBS) && \
 	$(checker) nodes --layout conversion --time 3m --jobs $(JOBS)
 part_nodes-space = $(checker) nodes --layout space --seeds 1..120 --coverage --jobs $(JOBS)

@@ -89,7 +89,7 @@ static void send_one(void *sender)
     call->timeout_ms = 2000;
     s->wave->fill(&s->client, call, key_name(s->key));
     call_attempt(&s->client, call);
-    if (call->message && strstr(call->message, "memory-limit"))
+    if (call->message && strstr(call->message, "memory limit"))
         reach("flood: a request is refused for lack of memory");
     stream_close(&s->client.stream);
     thread_ends();
