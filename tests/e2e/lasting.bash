@@ -40,10 +40,12 @@ has_user() {
     admin role grant app readwrite --all && admin user grant app app && ! raftkv-ctl user list && admin user list
 } >/dev/null 2>&1
 
-new_token() { admin token create app >./token && publish token; }
+# A change of tokens is refused while endpoints that are no member's may be the intended cluster.
+admin_at_members() { admin --endpoints "$(secure_endpoints)" "$@"; }
+new_token() { admin_at_members token create app >./token && publish token; }
 
 is_revoked() { # TOKEN
-    admin token revoke "$(cut -d_ -f2 <<<"$1")" || [ $? = 1 ]
+    admin_at_members token revoke "$(cut -d_ -f2 <<<"$1")" || [ $? = 1 ]
 }
 
 rotate_token() {

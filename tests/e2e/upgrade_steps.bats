@@ -151,7 +151,7 @@ upgrade() { # COMMANDS
     on_machines < <(
         declare -p hosts
         declare -f set_for_clients on step start_old_cluster add_users start_old_archiver archive await write has_lines \
-            await_writes data_format follow_steps
+            await_writes field data_format follow_steps
         echo "$1"
     )
     assert_equal "$(<failures)" ''
