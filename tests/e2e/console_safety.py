@@ -287,7 +287,8 @@ def typing() -> None:
     for i, space in enumerate(("\t", "\xa0", "\t\t")):
         open_key(f"e/accent{i}", f"a{space}".encode())
         find("#value").send_keys(START, END)
-        until(lambda: not js("valueField.reader.gracePeriod"))  # In Firefox the library sets the cursor again after 20 ms.
+        # In Firefox, the library sets the cursor again after 20 ms.
+        until(lambda: not js("valueField.reader.gracePeriod"))
         devtools("Input.imeSetComposition", text="´", selectionStart=1, selectionEnd=1)
         devtools("Input.insertText", text="é")
         script("$('write').click()")  # This does not leave the library the time to read the page.

@@ -247,6 +247,7 @@ start_older_copy_in_outage() { # [FLAG…]
     restart_node node2
     wait_until "$E2E_WAIT_SECONDS" says node1 'may be an older copy'
     grep -q 'raft.copies is damaged' "$(log_of node1)"
+    wait_until "$E2E_WAIT_SECONDS" checks_of node2
     http PUT node2 '/kv/stray?timeout=2s' --data-binary x
     [ "$http_status" = 503 ]
     restart_node node3
@@ -276,6 +277,8 @@ start_older_copy_in_outage() { # [FLAG…]
     kill_node moved
     restart_node m3
     restart_node m4
+    wait_until "$E2E_WAIT_SECONDS" checks_of m3
+    wait_until "$E2E_WAIT_SECONDS" checks_of m4
     run ! etcd_ctl_at m4 --command-timeout=4s put stray x
     restart_node m2
     wait_healthy m2 m4
