@@ -338,7 +338,7 @@ bool copy_table_decode(const char *text, struct digest cluster, raft_id self, st
     if (!has_checksum(text) || !read_line(&text, &named.hi, &home) ||
         !read_line(&text, &named.lo, &original))
         return false;
-    if (!digest_equal(named, cluster) || home.id != self)
+    if (named.hi != cluster.hi || named.lo != cluster.lo || home.id != self)
         return true;
     t->own = (struct incarnation){.arrived = home.committed,
                                   .decided_ms = home.decided_ms,

@@ -166,7 +166,8 @@ static void note_owner(struct discovery *d, const struct discovery_hello *h, con
 /* Returns whether a member may run release 0.5.0, which neither counts its moves nor is ever in doubt. */
 static bool admits_last_release(const struct discovery *d)
 {
-    return replica_header(d->replica)->format < STATE_FORMAT_7;
+    constexpr uint64_t latest_that_it_reads = STATE_FORMAT_6;
+    return replica_header(d->replica)->format <= latest_that_it_reads;
 }
 
 static bool is_excluded(const struct discovery *d, raft_id id, const char *url,
