@@ -16,6 +16,10 @@
 
 #define SIM_NO_PORT UINT32_MAX
 
+/* What every node says of itself. These runs have no copies of a directory, so it only shows that
+ * the node does not run release 0.5.0. */
+static const struct incarnation incarnation = {.run = 1, .arrived = 1, .committed = 1};
+
 struct sim_hello {
     uint64_t generation;
     uint32_t index;
@@ -142,7 +146,7 @@ static void arrive(struct sim *s, struct sim_hello *h)
     h->waiting = true;
     h->to_life = n->life;
     if (h->question.request || !is_active(n) ||
-        !discovery_claimed(n->discovery, from->id, from->advertised.url, &(struct incarnation){}, h,
+        !discovery_claimed(n->discovery, from->id, from->advertised.url, &incarnation, h,
                            sim_clock(n)))
         reply(n, h, DISCOVERY_REACHED_KNOWN);
 }
@@ -154,7 +158,8 @@ static void settle(struct sim *s, struct sim_hello *h, enum sim_event_kind kind)
                                            .url = h->url,
                                            .members = h->members,
                                            .member_count = h->member_count,
-                                           .reach = h->reach};
+                                           .reach = h->reach,
+                                           .incarnation = incarnation};
     bool lives = n->life == h->from_life;
     if (lives && !sim_runs(n)) {
         later(s, h, kind, sim_resumes_us(n));
